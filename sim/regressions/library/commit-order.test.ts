@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createExecutor } from '../../../src/api/operations/executor.ts'
 import type { Operations } from '../../../src/api/operations/table.ts'
-import { orderCommits } from '../../../src/library/commit-order.ts'
+import { sendInFrames } from '../../../src/library/commits/frames.ts'
 import type { Transport } from '../../../src/library/transport.ts'
 import type { RunningNode } from '../../../src/server/node-options.ts'
 import { runConnected } from './connect-scenario.ts'
@@ -76,7 +76,7 @@ test('while the WAL refuses writes, reads between commits succeed, and the commi
     })
     const options = { database: '', requestId: null, signal: undefined }
     const embedded = () => [
-      execute('commit', [[], [['set', 'k', 'new']], [], true], options),
+      execute('rowCommits', [[['commit', [], [['set', 'k', 'new']], []]]], options),
       execute('command', [['get', 'k']], options),
       execute('revision', ['k'], options),
     ]
@@ -110,16 +110,16 @@ test('batching does not reorder a row write and a commit of the same row', () =>
         execute(operation, args, { database: 'default', requestId: null, signal: undefined }),
       )
     }
-    const transport = orderCommits({ call } as Transport)
+    const transport = sendInFrames({ call } as Transport)
     const row = { id: 1, vector: [1, 1], version: 1 }
     await Promise.all([
-      transport.call('write', 'rows', 'Upsert', [row]),
+      transport.call('change', ['Upsert', 'rows', [row]]),
       transport.call('commit', [], [], [['Delete', 'rows', [1]]]),
     ])
     assert.deepEqual(await rows.get([1]), [])
     await Promise.all([
       transport.call('commit', [], [], [['Upsert', 'rows', [row]]]),
-      transport.call('delete', 'rows', [1]),
+      transport.call('change', ['Delete', 'rows', [1]]),
     ])
     assert.deepEqual(await rows.get([1]), [])
   }))

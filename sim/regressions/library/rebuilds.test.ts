@@ -8,11 +8,11 @@ import type { Migration } from '../../../src/api/migration-types.ts'
 import type { TypedCollection } from '../../../src/api/schema-types.ts'
 import { Journal } from '../../../src/library/migrations/journal.ts'
 import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
-import { CommitPlan } from '../../../src/server/collections/commits/commit-plan.ts'
 import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
 import { startScenario } from '../../cluster/scenario.ts'
 import { attachApplication, type ConnectScenario, runConnected } from './connect-scenario.ts'
 import { intercept } from './intercept.ts'
+import { beforeProposal } from './proposals.ts'
 
 const OPTIONS = { schema: { value: 'integer' } } as const
 const REFUSED = { code: 'collectionRebuilding' }
@@ -58,9 +58,7 @@ test('a write whose reply is lost before a rebuild applies once', () =>
 
 test('a transaction does not commit on the reads of a replaced collection', (t) =>
   withTable(async ({ db, other, table }) => {
-    intercept(t, [CommitPlan.prototype, 'runAll'], (proceed) =>
-      proceed().then((verdict) => other.tables.rebuild('rows', OPTIONS, double, KEYED).then(() => verdict)),
-    )
+    beforeProposal(t, () => other.tables.rebuild('rows', OPTIONS, double, KEYED))
     await db.transaction(async (tx) => tx.keys.set('copy', (await tx.table(table).get([2]))[0]?.value ?? 0))
     assert.equal(await db.keys.get('copy'), '4')
   }))

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Collection, Database, Reference } from '../../../src/api/api.ts'
 import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
-import { CollectionWriter } from '../../../src/server/collections/collection-writer.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT } from '../../cluster/sim-node.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
@@ -12,6 +11,7 @@ import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
 import { createSimClock } from '../../world/clock.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 import { intercept } from './intercept.ts'
+import { beforeProposal } from './proposals.ts'
 
 type Blog = { readonly posts: Collection; readonly comments: Collection }
 type Scenario = ConnectScenario & {
@@ -231,9 +231,7 @@ scenario('an expired child does not return as an orphan', async ({ db, blog }) =
 scenario('a truncation that was checked before its table became a parent is refused', async (context, t) => {
   const { db, blog, milvus } = context
   const blogged = await blog(null)
-  intercept(t, [CollectionWriter.prototype, 'apply', /droppedPartition/], (proceed) =>
-    db.tables.addReference('comments', RULE).then(proceed),
-  )
+  beforeProposal(t, () => db.tables.addReference('comments', RULE))
   await assert.rejects(milvus('TruncateCollection', { collection_name: 'posts' }), ADVICE)
   await assertEnforced(blogged)
 })

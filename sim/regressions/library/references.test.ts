@@ -4,10 +4,11 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Collection, Database, Reference } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
-import type { ShardOutput } from '../../../src/collections/executor/program.ts'
+import { CommitQueues } from '../../../src/server/collections/queue/commit-queues.ts'
 import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
-import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
+import { intercept } from './intercept.ts'
+import { beforeProposal, countProposals } from './proposals.ts'
 
 type Blog = { readonly posts: Collection; readonly comments: Collection }
 type Scenario = ConnectScenario & {
@@ -46,16 +47,6 @@ function scenario(title: string, script: (scenario: Scenario, t: TestContext) =>
       ))
 }
 
-/** Runs `interfere` after the next write has been planned, and before it is proposed. */
-function beforeWrite({ mock }: TestContext, interfere: () => unknown): void {
-  const spy = mock.method(ShardAttempt.prototype, 'toWrite').mock
-  spy.mockImplementationOnce(async function (this: ShardAttempt, output: ShardOutput) {
-    const write = await this.toWrite(output)
-    await interfere()
-    return write
-  })
-}
-
 scenario('a child needs its parent at the end of its commit', async ({ db, blog }) => {
   const { posts, comments } = await blog('restrict')
   await assert.rejects(comments.insert([{ id: 30, postId: 3 }]), {
@@ -82,7 +73,7 @@ scenario('a child needs its parent at the end of its commit', async ({ db, blog 
   )
 })
 
-scenario('the commits of a group obey a reference one by one', async ({ db, blog }) => {
+scenario('the commits of a frame obey a reference one by one', async ({ db, blog }) => {
   const { posts, comments } = await blog('restrict')
   const results = await Promise.all(
     [
@@ -140,20 +131,20 @@ scenario(
   'the insert of a child conflicts with the delete of its parent, in either order',
   async ({ blog }, t) => {
     const { posts, comments } = await blog('cascade')
-    beforeWrite(t, () => posts.delete([1]))
+    beforeProposal(t, () => posts.delete([1]))
     await assert.rejects(comments.insert([{ id: 11, postId: 1 }]), VIOLATION)
-    beforeWrite(t, () => comments.insert([{ id: 21, postId: 2 }]))
+    beforeProposal(t, () => comments.insert([{ id: 21, postId: 2 }]))
     await posts.delete([2])
     assert.deepEqual(await valuesIn(comments), [])
   },
 )
 
-scenario('an update of the parent does not repeat the insert of a child', async ({ blog }, t) => {
-  const { posts, comments } = await blog('cascade')
-  const begun = t.mock.method(ShardAttempt.prototype, 'toWrite').mock
-  beforeWrite(t, () => posts.update([1], { likes: increment(1) }))
-  await comments.insert([{ id: 11, postId: 1 }])
-  assert.equal(begun.calls.filter((call) => (call.this as ShardAttempt).table.name === 'comments').length, 1)
+scenario('an update of the parent does not repeat the insert of a child', async ({ blog, connect }, t) => {
+  const { comments } = await blog('cascade')
+  const posts = (await connect()).tables.get('posts')
+  const proposals = countProposals(t)
+  await Promise.all([comments.insert([{ id: 11, postId: 1 }]), posts.update([1], { likes: increment(1) })])
+  assert.equal(proposals(), 2, 'one for each table')
 })
 
 scenario(
@@ -161,19 +152,17 @@ scenario(
   async ({ blog, connect, loseNextReply }, t) => {
     const { posts, comments } = await blog('cascade')
     const other = await connect()
-    beforeWrite(t, () => {
+    beforeProposal(t, () => {
       loseNextReply()
-      // The retry is planned after the parent and a child have returned.
-      const begin = t.mock.method(ShardAttempt.prototype, 'begin').mock
-      begin.mockImplementationOnce(async function (this: ShardAttempt) {
-        begin.restore()
-        await other
+      // The retry is executed after the parent and a child have returned.
+      intercept(t, [CommitQueues.prototype, 'submit'], (proceed) =>
+        other
           .atomic()
           .insertRows(posts, [{ id: 1 }])
           .insertRows(comments, [{ id: 11, postId: 1 }])
           .commit()
-        return this.begin()
-      })
+          .then(proceed),
+      )
     })
     assert.equal(await posts.delete([1]), 1)
     assert.deepEqual(
@@ -188,7 +177,7 @@ scenario(
 
 scenario('a delete that was planned before its reference is planned again', async ({ db, blog }, t) => {
   const { posts, comments } = await blog(null)
-  beforeWrite(t, () => db.tables.addReference('comments', { ...TO_POSTS, onDelete: 'cascade' }))
+  beforeProposal(t, () => db.tables.addReference('comments', { ...TO_POSTS, onDelete: 'cascade' }))
   await posts.delete([1])
   assert.deepEqual(await valuesIn(comments), [20])
 })
@@ -237,7 +226,7 @@ scenario('a rule binds to a table that gets its name, before a child can refer t
     references: [TO_POSTS],
   })
   await db.tables.rename('drafts', 'posts', { keepAlias: true })
-  beforeWrite(t, () => comments.insert([{ id: 10, postId: 1 }]))
+  beforeProposal(t, () => comments.insert([{ id: 10, postId: 1 }]))
   await assert.rejects(db.atomic().deleteRows('posts', [1]).commit(), VIOLATION)
 })
 

@@ -7,7 +7,6 @@ import { increment } from '../../../src/api/increment.ts'
 import type { TypedCollection } from '../../../src/api/schema-types.ts'
 import { slotOf } from '../../../src/base/key-slot.ts'
 import { shardId } from '../../../src/collections/shard/shard-records.ts'
-import { CommitPlan } from '../../../src/server/collections/commits/commit-plan.ts'
 import { describedCollection } from '../../../src/server/collections/service/call.ts'
 import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
 import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
@@ -16,6 +15,7 @@ import { createSimObjectStore } from '../../object-store/object-store.ts'
 import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 import { intercept } from './intercept.ts'
+import { beforeProposal } from './proposals.ts'
 
 const OPTIONS = { id: 'auto', schema: { value: 'integer' } } as const
 const GOOD = { table: 'rows', snapshot: 'good' }
@@ -147,9 +147,7 @@ test('a write that the seal divides is not retried, and leaves the restored rows
 
 test('a transaction does not commit on its reads of the replaced rows', (t) =>
   afterMistake(async ({ db, table, replace }) => {
-    intercept(t, [CommitPlan.prototype, 'runAll'], (proceed) =>
-      proceed().then((verdict) => replace().then(() => verdict)),
-    )
+    beforeProposal(t, () => replace())
     await db.transaction(async (tx) => tx.keys.set('count', await tx.table(table).count()))
     assert.equal(await db.keys.get('count'), '2')
   }))

@@ -1,37 +1,27 @@
 /** The promises of docs/guide/transactions.md about retries, concurrent schema changes, starvation and upgrades. */
 
 import assert from 'node:assert/strict'
-import { type TestContext, test } from 'node:test'
+import { test } from 'node:test'
 import { increment } from '../../../src/api/increment.ts'
 import { Draft } from '../../../src/collections/executor/draft.ts'
-import type { ShardOutput } from '../../../src/collections/executor/program.ts'
 import { internalCommand } from '../../../src/redis/data-request.ts'
-import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
+import { CommitQueues } from '../../../src/server/collections/queue/commit-queues.ts'
+import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
 import { RESERVED_KEYS_HEADER } from '../../../src/server/collections/statements/auto-ids.ts'
-import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { StoredCounts } from '../../../src/server/collections/stored-counts.ts'
 import { outside } from '../../../test/integration/api/outside.ts'
 import { createRequest, updateRequest } from '../../workloads/rows/row-messages.ts'
 import { runConnected } from './connect-scenario.ts'
+import { intercept } from './intercept.ts'
+import { beforeProposal, countProposals, withSecondQueue } from './proposals.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
 const COUNTERS = { schema: { n: 'integer' } } as const
-/** Such a write reads no rows, so it does not queue behind another write of its row. */
+/** Such a write reads no rows. */
 const REPLACE = { onConflict: 'replace' } as const
 const VIOLATION = { code: 'uniqueViolation' }
-
-/** Runs `interfere` after the next write has been planned, and before it is proposed. */
-function beforeNextWrite({ mock }: TestContext, interfere: () => Promise<unknown>): void {
-  const spy = mock.method(
-    ShardAttempt.prototype,
-    'toWrite',
-    async function (this: ShardAttempt, output: ShardOutput) {
-      spy.mock.restore()
-      await interfere()
-      return this.toWrite(output)
-    },
-  )
-}
+/** Matches a command that has read rows, but not the reservation that may precede it. */
+const READING = /"watches\\"/
 
 test('a retry after a lost reply gets the original result, and does not collide with itself', () =>
   runConnected({ seed: 'retries', nodes: 2, node }, async ({ connect, loseNextReply, delayNext, wait }) => {
@@ -84,7 +74,7 @@ test('a retry after a lost reply gets the original result, and does not collide 
     assert.deepEqual(upserted, [(await rows.getBy({ n: 8 }))?.id, id])
   }))
 
-test('queued updates of one row share a write, and each applies once with its own result', ({ mock }) =>
+test('queued updates of one row share a write, and each applies once with its own result', (t) =>
   runConnected({ seed: 'folded', nodes: 1, node }, async ({ connect, loseNextReply }) => {
     const rows = await (await connect()).tables.create('rows', { ...COUNTERS, unique: ['n'] })
     await rows.insert([
@@ -99,15 +89,15 @@ test('queued updates of one row share a write, and each applies once with its ow
     const burst = async () => new Set(await Promise.all(Array.from({ length: 20 }, add)))
     const after = (last: number, length = 20) =>
       new Set<unknown>(Array.from({ length }, (_, at) => last + 1 + at))
-    const writes = mock.method(ShardAttempt.prototype, 'toWrite')
+    const writes = countProposals(t)
     assert.deepEqual(await burst(), after(0))
-    assert(writes.mock.callCount() <= 3, `${writes.mock.callCount()} writes`)
+    assert(writes() <= 3, `${writes()} writes`)
     loseNextReply()
     assert.deepEqual(await burst(), after(20))
     assert.deepEqual(await burst(), after(40, 15).add(VIOLATION.code))
   }))
 
-test('queued upserts of one counter share a write, and a retry adds nothing', ({ mock }) =>
+test('queued upserts of one counter share a write, and a retry adds nothing', (t) =>
   runConnected({ seed: 'counted', nodes: 1, node }, async ({ connect, loseNextReply }) => {
     const db = await connect()
     const rows = await db.tables.create('rows', {
@@ -118,11 +108,11 @@ test('queued upserts of one counter share a write, and a retry adds nothing', ({
     const given = [{ link: 'a', n: 1 }]
     const options = { by: 'link', update: { n: increment(1) } } as const
     const add = async () => (await rows.upsert(given, { ...options, returning: ['n'] }))[0]?.n
-    const writes = mock.method(ShardAttempt.prototype, 'toWrite')
+    const writes = countProposals(t)
     for (const first of [1, 21]) {
       const expected = Array.from({ length: 20 }, (_, at) => first + at)
       assert.deepEqual(new Set(await Promise.all(expected.map(add))), new Set(expected))
-      if (first === 1) assert(writes.mock.callCount() <= 3, `${writes.mock.callCount()} writes`)
+      if (first === 1) assert(writes() <= 3, `${writes()} writes`)
       loseNextReply()
     }
     await db.atomic().upsertRows(rows, given, options).commit()
@@ -139,7 +129,7 @@ test('a retry applies once if a field was added after its first attempt', (t) =>
   runConnected({ seed: 'added', nodes: 1, node }, async ({ connect, loseNextReply }) => {
     const [db, other] = [await connect(), await connect()]
     const rows = await db.tables.create('rows', { ...COUNTERS, id: 'auto' })
-    beforeNextWrite(t, async () => {
+    beforeProposal(t, async () => {
       await other.tables.create('rows', {
         id: 'auto',
         schema: { n: 'integer', note: 'string?', tags: 'string[]?' },
@@ -170,7 +160,7 @@ test('every read-modify-write keeps a field that is added and set during its att
     for (const [name, write] of Object.entries(writes)) {
       const rows = await db.tables.create(name, { schema: { serial: 'integer' } })
       await rows.insert([{ id: 1, serial: 0 }])
-      beforeNextWrite(t, async () => {
+      beforeProposal(t, async () => {
         const wider = await other.tables.create(name, { schema: { serial: 'integer', note: 'string?' } })
         await wider.insert([{ id: 1, serial: 1, note: 'kept' }], REPLACE)
       })
@@ -179,28 +169,31 @@ test('every read-modify-write keeps a field that is added and set during its att
     }
   }))
 
-test('an update keeps a field that is added and set just before it reads the row', ({ mock }) =>
-  runConnected({ seed: 'before the read', nodes: 1, node }, async ({ connect }) => {
-    const [db, other] = [await connect(), await connect()]
-    const rows = await db.tables.create('rows', COUNTERS)
-    const spy = mock.method(ShardAttempt.prototype, 'begin', async function (this: ShardAttempt) {
-      spy.mock.restore()
-      const wider = await other.tables.create('rows', { schema: { n: 'integer', note: 'string?' } })
-      await wider.insert([{ id: 1, n: 1, note: 'set' }], REPLACE)
-      return this.begin()
-    })
-    await rows.update([1], { n: 2 })
-    assert.deepEqual(await db.tables.get('rows').get([1]), [{ id: 1, n: 2, note: 'set' }])
-  }))
+for (const [moment, method] of [
+  ['joins the queue', [CommitQueues.prototype, 'submit']],
+  ['reads the row', [ShardReader.prototype, 'run']],
+] as const)
+  test(`an update keeps a field that is added and set just before it ${moment}`, (t) =>
+    runConnected({ seed: 'before the read', nodes: 1, node }, async ({ connect }) => {
+      const [db, other] = [await connect(), await connect()]
+      const rows = await db.tables.create('rows', COUNTERS)
+      const addField = async (): Promise<void> => {
+        const wider = await other.tables.create('rows', { schema: { n: 'integer', note: 'string?' } })
+        await wider.insert([{ id: 1, n: 1, note: 'set' }], REPLACE)
+      }
+      intercept(t, method, (proceed) => withSecondQueue(t, addField).then(proceed))
+      await rows.update([1], { n: 2 })
+      assert.deepEqual(await db.tables.get('rows').get([1]), [{ id: 1, n: 2, note: 'set' }])
+    }))
 
 test('a write that was planned before a constraint or a chosen key is planned again', (t) =>
   runConnected({ seed: 'fence', nodes: 1, node }, async ({ connect }) => {
     const rows = await (await connect()).tables.create('rows', { ...COUNTERS, id: 'auto' })
     const same = (await connect()).tables.get('rows')
     const [id = 0] = await rows.insert([{ n: 1 }])
-    beforeNextWrite(t, () => same.upsert([{ id: id + 1, n: 2 }]))
+    beforeProposal(t, () => same.upsert([{ id: id + 1, n: 2 }]))
     await rows.insert([{ n: 3 }])
-    beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
+    beforeProposal(t, () => same.createIndex('n', { unique: true }))
     await assert.rejects(rows.upsert([{ id: -1, n: 1 }]), VIOLATION)
     assert.deepEqual(
       (await rows.query({ limit: 9 })).map(({ n }) => n),
@@ -234,7 +227,7 @@ test('an insert into several shards and an import keep a row that is upserted un
     const row = (serial: number) => ({ serial, place: [0, 0] })
     await rows.load()
     const [id] = (await rows.insert([row(0)])) as [number]
-    beforeNextWrite(t, () => same.upsert([{ id: id + 2, ...row(9) }]))
+    beforeProposal(t, () => same.upsert([{ id: id + 2, ...row(9) }]))
     await rows.insert([1, 2, 3, 4].map(row))
     await milvus.execute('Upsert', updateRequest('rows', [id + 2, 7], {}, false), (name) =>
       name === RESERVED_KEYS_HEADER ? 'true' : undefined,
@@ -245,13 +238,13 @@ test('an insert into several shards and an import keep a row that is upserted un
     )
   }))
 
-test('a pipelined commit that races a new constraint succeeds or violates it', (t) =>
+test('a commit that races a new constraint succeeds or violates it', (t) =>
   runConnected({ seed: 'pipelined', nodes: 1, node }, async ({ connect }) => {
     const db = await connect()
     const rows = await db.tables.create('rows', { ...COUNTERS, id: 'auto' })
     const same = (await connect()).tables.get('rows')
     const race = async (id: number): Promise<unknown> => {
-      beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
+      beforeProposal(t, () => same.createIndex('n', { unique: true }))
       return Promise.all([
         db
           .atomic()
@@ -266,9 +259,7 @@ test('a pipelined commit that races a new constraint succeeds or violates it', (
     await same.dropIndex('n')
     await assert.rejects(race(2), VIOLATION)
     await same.dropIndex('n')
-    // As a gateway that has not learnt of the constraint when it sends the commit.
-    t.mock.getter(ShardAttempt.prototype, 'lacksConstraint', () => false)
-    beforeNextWrite(t, () => same.createIndex('n', { unique: true }))
+    beforeProposal(t, () => same.createIndex('n', { unique: true }))
     await db
       .atomic()
       .upsertRows(rows, [{ id: 3, n: 3 }])
@@ -282,25 +273,26 @@ test('a delete by filter notices a row that starts to match, and finishes even i
     const rows = await db.tables.create('rows', COUNTERS)
     const same = (await connect()).tables.get('rows')
     const positive = { where: { n: { gt: 0 } } }
-    beforeNextWrite(t, () => same.insert([{ id: 1, n: 1 }]))
+    beforeProposal(t, () => same.insert([{ id: 1, n: 1 }]))
     await db
       .atomic()
       .deleteManyRows(rows, { where: { n: 1 } })
       .upsertRows(rows, [{ id: 2, n: 1 }])
       .commit()
-    beforeNextWrite(t, () => same.insert([{ id: 3, n: 1 }]))
+    beforeProposal(t, () => same.insert([{ id: 3, n: 1 }]))
     assert.deepEqual(await rows.deleteMany(positive, { returning: [] }), [{ id: 2 }, { id: 3 }])
     await rows.insert([{ id: 4, n: 1 }])
-    let attempts = 0
+    const inserts: Promise<unknown>[] = []
     const slowly = async (): Promise<void> => {
       await wait(3_000)
-      await same.insert([{ id: -++attempts, n: 0 }])
-      void wait(0).then(() => beforeNextWrite(t, slowly))
+      inserts.push(same.insert([{ id: -1 - inserts.length, n: 0 }], REPLACE))
+      await Promise.race([inserts.at(-1), wait(200)])
+      beforeProposal(t, slowly, READING)
     }
-    beforeNextWrite(t, slowly)
-    // The first plan precedes the conflict loop, which times the next two.
-    // A negation conflicts with every write.
-    assert.deepEqual([await rows.deleteMany({ where: { n: { ne: 0 } } }), attempts], [1, 4])
+    beforeProposal(t, slowly, READING)
+    // The third attempt reserves the shard, so its insert waits.
+    assert.deepEqual([await rows.deleteMany({ where: { n: { ne: 0 } } }), inserts.length], [1, 3])
+    await Promise.all(inserts)
   }))
 
 test('a loop of calls in a transaction reads only the earlier writes that each call matches', ({ mock }) =>
@@ -365,7 +357,7 @@ test('a slow transaction commits while other clients keep writing its row', () =
     }
   }))
 
-test('a slow transaction commits while pipelined commits keep writing its row and another', () =>
+test('a slow transaction commits while atomic commits keep writing its row and another', () =>
   runConnected({ seed: 'pipelined', nodes: 1, node }, async ({ connect, wait }) => {
     const [db, other] = [await connect(), await connect()]
     const rows = await db.tables.create('rows', COUNTERS)
@@ -385,7 +377,7 @@ test('a slow transaction commits while pipelined commits keep writing its row an
     })
     writer.isStopped = true
     await writing
-    // The third conflict reserves the row.
+    // After the third conflict, the queue holds the row.
     assert.equal(attempts, 4)
   }))
 
@@ -415,25 +407,18 @@ test('a slow transaction commits while commands, commits and transactions keep w
     assert.equal(Number(await db.keys.get('busy')), 1_000 + writers.count)
   }))
 
-test('rows that are too large for the conflict check do not repeat the callback', ({ mock }) =>
+test('the large writes of another queue do not repeat the callback', (t) =>
   runConnected({ seed: 'large', nodes: 1, node }, async ({ connect, wait }) => {
     const [db, other] = [await connect(), await connect()]
     const rows = await db.tables.create('rows', { schema: { n: 'integer', body: 'string?' } })
     await rows.insert([{ id: 1, n: 0 }])
     const large: Promise<unknown>[] = []
-    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the router
-    const { send } = ShardRouter.prototype
-    mock.method(
-      ShardRouter.prototype,
-      'send',
-      async function (this: ShardRouter, ...args: Parameters<typeof send>) {
-        if (JSON.stringify(args[1]).includes('watches\\"')) {
-          large.push(other.tables.get('rows').upsert([{ id: 2, n: 0, body: 'x'.repeat(4_200_000) }]))
-          await Promise.race([large.at(-1), wait(200)])
-        }
-        return send.apply(this, args)
-      },
-    )
+    const overtake = async (): Promise<void> => {
+      large.push(other.tables.get('rows').insert([{ id: 2, n: 0, body: 'x'.repeat(4_200_000) }], REPLACE))
+      await Promise.race([large.at(-1), wait(200)])
+      beforeProposal(t, overtake, READING)
+    }
+    beforeProposal(t, overtake, READING)
     const attempts = await db.transaction((tx) =>
       tx
         .table(rows)
@@ -477,9 +462,9 @@ test('an upsert by a unique field is planned again after its match appears, chan
       [() => same.update([1], { n: 5 }), 2, { id: 2, note: null }],
       [() => same.delete([2]), 3, { id: 3, note: null }],
     ] as const) {
-      beforeNextWrite(t, interfere)
+      beforeProposal(t, interfere)
       assert.deepEqual(await rows.upsert([{ id, n: 1 }], { by: 'n', returning: ['note'] }), [expected])
     }
-    beforeNextWrite(t, () => same.insert([{ id: 4, n: 4 }]))
+    beforeProposal(t, () => same.insert([{ id: 4, n: 4 }]))
     await assert.rejects(rows.upsert([{ id: 4, n: 6 }], { by: 'n' }), VIOLATION)
   }))

@@ -2,35 +2,24 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { ShardOutput } from '../../../src/collections/executor/program.ts'
-import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { runConnected } from './connect-scenario.ts'
+import { beforeProposal } from './proposals.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
 const OLDER = { schema: { email: 'string' } } as const
 const NEWER = { schema: { email: 'string', secret: 'string?' } } as const
 
-test('a stalled strict upsert keeps a field that is added and set meanwhile', ({ mock }) =>
-  runConnected({ seed: 'stalled', nodes: 2, node }, async ({ connect, wait }) => {
+test('a stalled strict upsert keeps a field that is added and set meanwhile', (t) =>
+  runConnected({ seed: 'stalled', nodes: 2, node }, async ({ connect }) => {
     const [strict, { tables }] = [await connect(undefined, { strict: true }), await connect()]
     const older = await strict.tables.create('users', OLDER)
     await older.insert([{ id: 1, email: 'a' }])
-    const resumed = Promise.withResolvers<void>()
-    const stalled = mock.method(
-      ShardAttempt.prototype,
-      'toWrite',
-      async function (this: ShardAttempt, output: ShardOutput) {
-        stalled.mock.restore()
-        return (await Promise.all([this.toWrite(output), resumed.promise]))[0]
-      },
-    )
-    const written = older.upsert([{ id: 1, email: 'b' }])
-    await wait(100)
-    const newer = await tables.create('users', NEWER)
-    await newer.insert([{ id: 1, email: 'a', secret: 's' }], { onConflict: 'replace' })
-    resumed.resolve()
-    await written
-    assert.deepEqual(await newer.get([1]), [{ id: 1, email: 'b', secret: 's' }])
+    beforeProposal(t, async () => {
+      const newer = await tables.create('users', NEWER)
+      await newer.insert([{ id: 1, email: 'a', secret: 's' }], { onConflict: 'replace' })
+    })
+    await older.upsert([{ id: 1, email: 'b' }])
+    assert.deepEqual(await tables.get('users').get([1]), [{ id: 1, email: 'b', secret: 's' }])
   }))
 
 test('a strict upsert and a write with a limit apply once after a lost reply', () =>

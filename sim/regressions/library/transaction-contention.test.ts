@@ -4,8 +4,6 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
-import type { ShardOutput } from '../../../src/collections/executor/program.ts'
-import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
@@ -94,8 +92,8 @@ const FILTERS: readonly (readonly [where: object, unrelated: object, matching: o
   [{ or: [{ extra: true }, { extra: { gt: 2 } }] }, { extra: false }, { extra: 2.5 }],
 ]
 
-test('a filter conflicts with a concurrent row only if the row can match it', ({ mock }) =>
-  runConnected({ seed: 'predicates', nodes: 1, node }, async ({ connect }) => {
+test('the hold on a filter delays a row only if the row can match it', () =>
+  runConnected({ seed: 'predicates', nodes: 1, node }, async ({ connect, wait }) => {
     const db = await connect()
     await db.tables.create('rows', {
       schema: { at: 'date?', name: 'string?', price: 'number?', plan: 'string' },
@@ -103,26 +101,23 @@ test('a filter conflicts with a concurrent row only if the row can match it', ({
     })
     await db.tables.create('loose', {})
     const other = await connect()
-    const race = async (where: object, row: object): Promise<{ count: number; plans: number }> => {
-      const rows = other.tables.get('extra' in row ? 'loose' : 'rows')
-      await rows.delete([1, 2])
-      const writes = mock.method(ShardAttempt.prototype, 'toWrite')
-      writes.mock.mockImplementationOnce(async function (this: ShardAttempt, output: ShardOutput) {
-        await rows.upsert([{ id: 1, ...row }])
-        const write = await this.toWrite(output)
-        writes.mock.resetCalls()
-        return write
-      })
-      const count = await db.transaction(async (tx) => {
-        const found = await tx.table(rows).count({ where: where as never })
-        await tx.table(rows).upsert([{ id: 2 }])
-        return found
-      })
-      writes.mock.restore()
-      return { count, plans: 1 + writes.mock.callCount() }
-    }
     for (const [where, unrelated, matching] of FILTERS) {
-      assert.deepEqual(await race(where, unrelated), { count: 0, plans: 1 }, JSON.stringify(where))
-      assert.equal((await race(where, matching)).count, 1, JSON.stringify(where))
+      const rows = other.tables.get('extra' in matching ? 'loose' : 'rows')
+      const writes: Promise<unknown>[] = []
+      const isDelayed = (row: object): Promise<boolean> => {
+        const written = rows.upsert([{ id: 10 + writes.length, ...row }])
+        writes.push(written)
+        return Promise.race([written.then(() => false), wait(100).then(() => true)])
+      }
+      const outcome = await db.transaction(async (tx) => {
+        const found = await tx.table(rows).count({ where: where as never })
+        await tx.table(rows).upsert([{ id: 1 }])
+        // Three conflicts make the queue hold the filter.
+        if (tx.attempt < 4) return void (await rows.upsert([{ id: 1 + tx.attempt, ...matching }]))
+        return [tx.attempt, found, await isDelayed(unrelated), await isDelayed(matching)]
+      })
+      assert.deepEqual(outcome, [4, 3, false, true], JSON.stringify(where))
+      await Promise.all(writes)
+      await rows.delete([1, 2, 3, 4, 10, 11])
     }
   }))

@@ -1,23 +1,19 @@
-/** Staged writes, read guards and groups of transactions (docs/internals/design/collections/transactions.md). */
+/** Staged writes, the validation of reads, and frames of transactions (docs/internals/design/collections/transactions.md). */
 
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Collection, Database, Transaction } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import type { TransactionCollection } from '../../../src/api/transaction-types.ts'
-import type { Hello } from '../../../src/api/wire/protocol.ts'
-import type { ShardOutput } from '../../../src/collections/executor/program.ts'
 import { shardPrefixLengthOf } from '../../../src/kv/record-keys.ts'
-import { RemoteHost } from '../../../src/library/remote/remote-host.ts'
 import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
 import { StateStore } from '../../../src/replica/state/state-store.ts'
-import { LeasedReader } from '../../../src/server/collections/service/leased-reader.ts'
 import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
-import { ShardAttempt } from '../../../src/server/collections/statements/shard-attempt.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT } from '../../cluster/sim-node.ts'
 import { createSimClock } from '../../world/clock.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
+import { beforeProposal } from './proposals.ts'
 
 type Body = (rows: TransactionCollection<Collection>, tx: Transaction) => Promise<unknown>
 type Scenario = ConnectScenario & {
@@ -26,9 +22,9 @@ type Scenario = ConnectScenario & {
   /** The table through another handle. */
   readonly outside: Collection
   readonly run: (body: Body) => Promise<unknown>
-  /** Ends the first attempts at once, so that they form one group. Yields results and error codes. */
-  readonly group: (bodies: readonly Body[], beforeCommit?: () => unknown) => Promise<unknown[]>
-  /** The operations that were sent since the last call. */
+  /** Ends the first attempts at once, so that they form one frame. Yields results and error codes. */
+  readonly frame: (bodies: readonly Body[], beforeCommit?: () => unknown) => Promise<unknown[]>
+  /** The operations that were sent since the last call. A frame appears with the number of its members. */
   readonly sent: () => string[]
   readonly values: () => Promise<unknown[]>
 }
@@ -45,7 +41,7 @@ function scenario(
   script: (scenario: Scenario, t: TestContext) => Promise<void>,
   connectHandle = ({ connect }: ConnectScenario, _t: TestContext): Promise<Database> => connect(),
 ): void {
-  // A gateway without views executes the statements itself, and guards every read.
+  // A gateway without views executes the statements itself.
   for (const hasViews of [true, false])
     test(`${title} (${hasViews ? 'beside the views' : 'on the gateway'})`, (t) =>
       runConnected(
@@ -63,11 +59,13 @@ function scenario(
             await rows.delete([0])
           })
           const sent = (): string[] => {
-            const names = calls.calls.map(({ arguments: [name] }) => name as string)
+            const names = calls.calls.map(({ arguments: [name, members] }) =>
+              name === 'rowCommits' ? `frame of ${(members as unknown[]).length}` : (name as string),
+            )
             calls.resetCalls()
             return names
           }
-          const group: Scenario['group'] = async (bodies, beforeCommit) => {
+          const frame: Scenario['frame'] = async (bodies, beforeCommit) => {
             const gate = Promise.withResolvers<void>()
             const results: Promise<unknown>[] = []
             for (const body of bodies) {
@@ -86,7 +84,7 @@ function scenario(
           const values = async (): Promise<unknown[]> =>
             (await outside.query({ limit: 100 })).map((row) => row['n'])
           sent()
-          await script({ ...connected, db, outside, run, group, sent, values, hasViews }, t)
+          await script({ ...connected, db, outside, run, frame, sent, values, hasViews }, t)
         },
       ))
 }
@@ -100,20 +98,10 @@ function addTo(id: number): Body {
   }
 }
 
-/** Runs `interfere` after a commit has been planned, and before it is proposed. */
-function beforeWrite({ mock }: TestContext, interfere: () => unknown): void {
-  const spy = mock.method(ShardAttempt.prototype, 'toWrite').mock
-  spy.mockImplementationOnce(async function (this: ShardAttempt, output: ShardOutput) {
-    spy.restore()
-    await interfere()
-    return this.toWrite(output)
-  })
-}
-
 scenario(
   'writes with a known result need no round trip, and the commit is one program',
   async ({ run, sent, values, hasViews }, t) => {
-    const executions = t.mock.method(LeasedReader.prototype, 'run')
+    const executions = t.mock.method(ShardReader.prototype, 'run')
     const reads = t.mock.method(ShardReader.prototype, 'askAt')
     const results = await run(async (rows) => {
       await rows.query({ where: { n: 0 } })
@@ -124,13 +112,13 @@ scenario(
       [results, sent()],
       [
         [1, 1, 1, 1],
-        ['preview', 'transact'],
+        ['preview', 'frame of 1'],
       ],
     )
     // Views that decline are offered the preview twice: forwarded, and then as a program.
-    // On the gateway, the commit skips the query, and the four writes share one read.
-    assert.deepEqual([executions.mock.callCount(), reads.mock.callCount()], hasViews ? [2, 0] : [3, 2])
-    assert.deepEqual([await run((rows) => rows.insert([{ id: 5, n: 5 }])), sent()], [[5], ['transact']])
+    // On the gateway, the commit repeats the query, and the four writes share one read.
+    assert.deepEqual([executions.mock.callCount(), reads.mock.callCount()], hasViews ? [2, 0] : [3, 3])
+    assert.deepEqual([await run((rows) => rows.insert([{ id: 5, n: 5 }])), sent()], [[5], ['frame of 1']])
     assert.deepEqual(await values(), [10, 20, 30, 5])
   },
 )
@@ -227,7 +215,7 @@ scenario(
     assert.deepEqual(
       [sent(), await values()],
       [
-        ['preview', 'preview', 'transact'],
+        ['preview', 'preview', 'frame of 1'],
         [1, -1, 0, 0],
       ],
     )
@@ -311,22 +299,19 @@ scenario(
   },
 )
 
-scenario(
-  'a read guard fails after a matching write, but only a changed result repeats the callback',
-  async ({ run, outside }) => {
-    const after = (interfere: () => Promise<unknown>): Promise<unknown> =>
-      run(async (rows, tx) => {
-        await Promise.all([rows.get([1], { fields: ['n'] }), rows.count({ where: { n: 7 } })])
-        if (tx.attempt === 1) await interfere()
-        return tx.attempt
-      })
-    assert.equal(await after(() => outside.update([1], { ratio: 1 })), 1)
-    assert.equal(await after(() => outside.update([1], { n: 1 })), 2)
-    assert.equal(await after(() => outside.insert([{ id: 5, n: 7 }])), 2)
-  },
-)
+scenario('only a write that changes a result repeats the callback', async ({ run, outside }) => {
+  const after = (interfere: () => Promise<unknown>): Promise<unknown> =>
+    run(async (rows, tx) => {
+      await Promise.all([rows.get([1], { fields: ['n'] }), rows.count({ where: { n: 7 } })])
+      if (tx.attempt === 1) await interfere()
+      return tx.attempt
+    })
+  assert.equal(await after(() => outside.update([1], { ratio: 1 })), 1)
+  assert.equal(await after(() => outside.update([1], { n: 1 })), 2)
+  assert.equal(await after(() => outside.insert([{ id: 5, n: 7 }])), 2)
+})
 
-scenario('a read that has seen a row of the transaction has no guard', async ({ run, outside }) => {
+scenario('a read is repeated with the earlier writes of its transaction', async ({ run, outside }) => {
   await outside.update([1], { n: 1 })
   const result = await run(async (rows, tx) => {
     await rows.updateMany({ where: { n: 1 } }, { n: increment(6) })
@@ -343,21 +328,24 @@ scenario('a read that has seen a row of the transaction has no guard', async ({ 
 
 scenario(
   'an equal value of a renamed field does not make a later member stale',
-  async ({ db, group, outside }) => {
+  async ({ db, frame, outside }) => {
     await db.tables.renameField('rows', 'ratio', 'share')
     await outside.update([1], { share: 1 })
     const reading: Body = (rows, tx) => rows.get([1]).then(() => tx.attempt)
-    assert.deepEqual(await group([(rows) => rows.update([1], { share: 1 }), reading]), [1, 1])
+    assert.deepEqual(await frame([(rows) => rows.update([1], { share: 1 }), reading]), [1, 1])
   },
 )
 
-scenario('the shard checks the watches of a skipped read', async ({ run, outside, values }, t) => {
-  beforeWrite(t, () => outside.update([1], { n: 7 }))
-  await run(async (rows) => rows.insert([{ id: 5, n: (await rows.get([1]))[0]?.['n'] }]))
-  assert.deepEqual(await values(), [7, 0, 0, 0, 7])
-})
+scenario(
+  'the shard refuses a commit whose reads another queue has changed',
+  async ({ run, outside, values }, t) => {
+    beforeProposal(t, () => outside.update([1], { n: 7 }))
+    await run(async (rows) => rows.insert([{ id: 5, n: (await rows.get([1]))[0]?.['n'] }]))
+    assert.deepEqual(await values(), [7, 0, 0, 0, 7])
+  },
+)
 
-scenario('a read guard fails if its name has moved to another collection', async ({ db }) => {
+scenario('a read is stale if its name has moved to another collection', async ({ db }) => {
   for (const n of [1, 2]) await (await db.tables.create(`rows${n}`, TABLE)).insert([{ id: 1, n }])
   await db.tables.setAlias('alias', 'rows1')
   const [row] = await db.transaction(async (tx) => {
@@ -368,7 +356,7 @@ scenario('a read guard fails if its name has moved to another collection', async
   assert.equal(row?.['n'], 2)
 })
 
-scenario('a read of rows that can expire has no guard', async ({ cluster, db, wait }) => {
+scenario('a read is stale once its rows have expired', async ({ cluster, db, wait }) => {
   const rows = await db.tables.create('expiring', TABLE)
   await cluster.nodes[0]?.running?.milvus.execute('AlterCollection', {
     db_name: '',
@@ -386,8 +374,8 @@ scenario('a read of rows that can expire has no guard', async ({ cluster, db, wa
 })
 
 scenario(
-  'a group discards the rows and commands of a stale member, and commits the others',
-  async ({ db, group, sent, values }) => {
+  'a frame discards the rows and commands of a stale member, and commits the others',
+  async ({ db, frame, sent, values }) => {
     const member =
       (id: number): Body =>
       async (rows, tx) => {
@@ -395,41 +383,41 @@ scenario(
         tx.command('incr', 'commits')
         return addTo(id)(rows, tx)
       }
-    assert.deepEqual(await group([1, 1, 2].map(member)), [1, 2, 1])
+    assert.deepEqual(await frame([1, 1, 2].map(member)), [1, 2, 1])
     assert.deepEqual(
       sent().filter((name) => name !== 'preview'),
-      ['transactGroup', 'transact'],
+      ['frame of 3', 'frame of 1'],
     )
     assert.deepEqual([await values(), await db.keys.get('commits')], [[2, 1, 0, 3], '3'])
   },
 )
 
 scenario(
-  'a group whose reply is lost applies once, and reports the same stale members',
-  async ({ group, values, loseNextReply }, t) => {
-    assert.deepEqual(await group([1, 1, 2].map(addTo), () => beforeWrite(t, loseNextReply)), [1, 2, 1])
+  'a frame whose reply is lost applies once, and reports the same stale members',
+  async ({ frame, values, loseNextReply }, t) => {
+    assert.deepEqual(await frame([1, 1, 2].map(addTo), () => beforeProposal(t, loseNextReply)), [1, 2, 1])
     assert.deepEqual(await values(), [2, 1, 0, 0])
   },
 )
 
 scenario(
   'a member that violates a constraint fails alone, even if a later member would repair it',
-  async ({ group, outside, sent }) => {
+  async ({ frame, outside, sent }) => {
     await outside.update([1], { name: 'taken' })
-    const results = await group([
+    const results = await frame([
       (rows) => rows.insert([{ id: 5, n: 0, name: 'taken' }]),
       (rows) => rows.insert([{ id: 5, n: 1 }]),
       addTo(2),
     ])
-    assert.deepEqual([results, sent().includes('transactGroup')], [['uniqueViolation', [5], 1], true])
+    assert.deepEqual([results, sent().includes('frame of 3')], [['uniqueViolation', [5], 1], true])
   },
 )
 
-scenario('a member whose command fails does not fail the others', async ({ db, group, values }) => {
+scenario('a member whose command fails does not fail the others', async ({ db, frame, values }) => {
   await db.keys.set('text', 'a')
   const failing: Body = (rows, tx) => addTo(1)(rows, tx).then(() => tx.command('lpush', 'text', 1))
   assert.deepEqual(
-    [await group([failing, addTo(2)]), await values()],
+    [await frame([failing, addTo(2)]), await values()],
     [
       ['WRONGTYPE', 1],
       [0, 1, 0, 0],
@@ -438,10 +426,10 @@ scenario('a member whose command fails does not fail the others', async ({ db, g
 })
 
 scenario(
-  'a transaction that reads a key joins no group, and one that throws writes nothing',
-  async ({ group, run, values }) => {
+  'a transaction that reads a key joins no frame, and one that throws writes nothing',
+  async ({ frame, run, values }) => {
     const counting: Body = (rows, tx) => rows.get([1]).then(() => tx.keys.increment('count'))
-    assert.deepEqual(new Set(await group([counting, counting])), new Set([1, 2]))
+    assert.deepEqual(new Set(await frame([counting, counting])), new Set([1, 2]))
     const throwing: Body = (rows) => rows.insert([{ id: 5, n: 5 }]).then(() => assert.fail('declined'))
     await Promise.all([1, 2, 3].map(() => assert.rejects(run(throwing), /declined/)))
     assert.deepEqual(await values(), [0, 0, 0, 0])
@@ -449,43 +437,22 @@ scenario(
 )
 
 scenario(
-  'a member that waits for a reservation does not delay the others',
-  async ({ connect, group, outside, values, wait }) => {
-    const [reserved, finish] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+  'a member that waits for a hold does not delay the others',
+  async ({ connect, frame, outside, values, wait }) => {
+    const [held, finish] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
     const starving = (await connect()).transaction(async (tx) => {
       await addTo(1)(tx.table('rows'), tx)
-      if (tx.attempt === 4) reserved.resolve()
+      if (tx.attempt === 4) held.resolve()
       await (tx.attempt < 4 ? outside.update([1], { n: increment(1) }).then(() => wait(800)) : finish.promise)
     })
-    await reserved.promise
-    const results = group([1, 2].map(addTo))
+    await held.promise
+    const results = frame([1, 2].map(addTo))
     await wait(1_000)
     assert.deepEqual(await values(), [3, 1, 0, 0])
     finish.resolve()
     await Promise.all([starving, results])
     assert.deepEqual(await values(), [5, 1, 0, 0])
   },
-)
-
-/** The first `hello` does not list `transactGroup`, as if a rolling upgrade had added it. */
-function connectBeforeUpgrade({ connect }: ConnectScenario, { mock }: TestContext): Promise<Database> {
-  const spy = mock.method(RemoteHost.prototype, 'call').mock
-  spy.mockImplementationOnce(async function (this: RemoteHost, ...args: Parameters<RemoteHost['call']>) {
-    spy.restore()
-    const outcome = await this.call(...args)
-    Reflect.deleteProperty((outcome[1] as Hello).operations, 'transactGroup')
-    return outcome
-  })
-  return connect()
-}
-
-scenario(
-  'a handle that connected before a rolling upgrade retries a group whose reply is lost',
-  async ({ group, values, loseNextReply }, t) => {
-    assert.deepEqual(await group([1, 2].map(addTo), () => beforeWrite(t, loseNextReply)), [1, 1])
-    assert.deepEqual(await values(), [1, 1, 0, 0])
-  },
-  connectBeforeUpgrade,
 )
 
 async function setUser(
@@ -515,22 +482,22 @@ async function connectAsUser({ cluster, connect }: ConnectScenario): Promise<Dat
 }
 
 scenario(
-  'a committed group whose retry is denied is not sent again',
-  async ({ cluster, group, values, loseNextReply }, t) => {
+  'a committed frame whose retry is denied is not sent again',
+  async ({ cluster, frame, values, loseNextReply }, t) => {
     const counting: Body = (rows, tx) => addTo(1)(rows, tx).then(() => tx.command('incr', 'count'))
     const revoke = (): Promise<void> => setUser(cluster, 'revoking', '-incr').then(loseNextReply)
-    const results = await group([counting, addTo(2)], () => beforeWrite(t, revoke))
+    const results = await frame([counting, addTo(2)], () => beforeProposal(t, revoke))
     assert.deepEqual(await values(), [1, 1, 0, 0])
     assert.deepEqual(results, ['outcomeUnknown', 'outcomeUnknown'])
   },
   connectAsUser,
 )
 
-scenario('a member does not see a row that an earlier member has expired', async ({ db, group, outside }) => {
+scenario('a member does not see a row that an earlier member has expired', async ({ db, frame, outside }) => {
   await db.tables.setExpiry('rows', 'at')
   const redeem: Body = async (rows) =>
     (await rows.count({ where: { id: 1 } })) === 0 ? 0 : rows.update([1], { at: new Date(0) })
-  assert.deepEqual(await group([redeem, redeem]), [1, 0])
+  assert.deepEqual(await frame([redeem, redeem]), [1, 0])
   const folded = await Promise.all(
     [{ n: 1 }, { at: new Date(0) }, { at: null }].map((changes) => outside.update([2], changes)),
   )

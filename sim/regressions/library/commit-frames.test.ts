@@ -1,4 +1,4 @@
-/** Concurrent commits of a handle travel as groups, and must have the results that they would have one by one. */
+/** Concurrent commits of a handle travel in frames, and must have the results that they would have one by one. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
@@ -35,7 +35,7 @@ const insert =
 const remove: Build = (commit, name) => commit.deleteRows(name, [1])
 
 /** Each starts with user 1. */
-const ACCEPTED: Record<string, Build[]> = {
+const CASES: Record<string, Build[]> = {
   versions: [upsert(2, 'a'), upsert(2, 'b'), remove, upsert(1), visit(2), visit(1), visit(2), visit(9)],
   results: [
     insert('error', 2, 3),
@@ -46,27 +46,27 @@ const ACCEPTED: Record<string, Build[]> = {
     insert('ignore', 6),
     append('b'),
   ],
-}
-const REFUSED: Record<string, Build[]> = {
   transientDuplicate: [upsert(2, 'user 1'), upsert(2), append('a')],
   duplicateFreedLater: [upsert(2, 'user 1'), remove, upsert(3, 'user 1')],
   repeatedKey: [insert('error', 2), insert('error', 2), append('a')],
+  alias: [upsert(2, 'a'), (commit, name) => upsert(2, 'b')(commit, `${name}_alias`), upsert(2, 'c')],
   failedCommand: [
     append('a'),
     (commit, name) => upsert(2)(commit, name).command('LPUSH', name, 1),
     append('b'),
   ],
-  alias: [upsert(2, 'a'), (commit, name) => upsert(2, 'b')(commit, `${name}_alias`), upsert(2, 'c')],
 }
+/** The number of members that the handle must send again alone: all after a failed command, or only the invalid one. */
+const RESENT: Record<string, number> = { failedCommand: 3, invalid: 1 }
 const INVALID: Build[] = [append('a'), upsert(2), (commit, name) => commit.upsertRows(name, [{ id: 3 }])]
 
 function recordRequests(cluster: SimCluster): CommitRequest[] {
   const requests: CommitRequest[] = []
   const { collections } = cluster.nodes[0]?.running ?? assert.fail()
   const commit = collections.commit.bind(collections)
-  collections.commit = (request, context) => {
+  collections.commit = (request, ...rest) => {
     requests.push(request)
-    return commit(request, context)
+    return commit(request, ...rest)
   }
   return requests
 }
@@ -91,10 +91,10 @@ async function observe(db: Database, name: string, builds: Build[], beforeBurst?
   return [await Promise.all(calls), await users.query({ limit: 99 })]
 }
 
-test('a group of commits has the results of its members in call order, also after a lost reply', () =>
+test('a frame of commits has the results of its members in call order, also after a lost reply', () =>
   runConnected({ seed: 'groups', nodes: 1 }, async ({ cluster, connect, loseNextReply }) => {
     const requests = recordRequests(cluster)
-    for (const [name, builds] of Object.entries({ ...ACCEPTED, ...REFUSED, invalid: INVALID })) {
+    for (const [name, builds] of Object.entries({ ...CASES, invalid: INVALID })) {
       const expected = await observe(await connect(), name, builds)
       assert.deepEqual(
         await observe(await connect(), `${name}_burst`, builds, () => requests.splice(0)),
@@ -102,8 +102,8 @@ test('a group of commits has the results of its members in call order, also afte
         name,
       )
       assert.deepEqual(
-        requests.map(({ mode }) => mode.kind === 'commitGroup'),
-        [true, ...(name in ACCEPTED ? [] : builds.map(() => false))],
+        requests.map(({ members }) => members.length),
+        [builds.length, ...Array.from({ length: RESENT[name] ?? 0 }, () => 1)],
         name,
       )
       if (builds !== INVALID)
@@ -115,7 +115,7 @@ test('a group of commits has the results of its members in call order, also afte
     }
   }))
 
-test('the members of a group that may have been applied are not sent again', () =>
+test('the members of a frame that may have been applied are not sent again', () =>
   runConnected({ seed: 'unknown', nodes: 1 }, async ({ connect, delayNext }) => {
     const db = await connect(undefined, { deadlineMs: 1_000 })
     await db.keys.set('log', '')
@@ -125,7 +125,7 @@ test('the members of a group that may have been applied are not sent again', () 
     assert.equal(await db.keys.get('log'), 'abc')
   }))
 
-test('close() waits for the members of a refused group', () =>
+test('close() waits for the members of a returned frame', () =>
   runConnected({ seed: 'close', nodes: 1 }, async ({ connect }) => {
     const db = await connect()
     const commits = Promise.allSettled(
@@ -140,7 +140,7 @@ test('close() waits for the members of a refused group', () =>
     assert.equal(await (await connect()).keys.get('log'), 'aa')
   }))
 
-test('commits with checks stay out of groups', () =>
+test('the check of a commit sees the writes of the commits before it', () =>
   runConnected({ seed: 'checks', nodes: 1 }, async ({ connect }) => {
     const db = await connect()
     const results = await Promise.all(
@@ -152,7 +152,7 @@ test('commits with checks stay out of groups', () =>
     )
   }))
 
-test('a group completes its jobs together, and a lost lease fails only its own commit', () =>
+test('a frame completes its jobs together, and a lost lease fails only its own commit', () =>
   runConnected({ seed: 'jobs', nodes: 1 }, async ({ cluster, connect, loseNextReply }) => {
     const db = await connect()
     const queue = db.queues.get('jobs')
@@ -176,14 +176,14 @@ test('a group completes its jobs together, and a lost lease fails only its own c
     loseNextReply()
     assert.deepEqual(await Promise.all([0, 1, 2].map(complete)), ['1,1', '1,2', '1,3'])
     assert.deepEqual(
-      requests.map(({ mode }) => mode.kind === 'commitGroup'),
-      [true, true],
+      requests.map(({ members }) => members.length),
+      [3, 3],
     )
     assert.deepEqual(await Promise.all([3, 3, 4, 5].map(complete)), ['1,4', 'leaseLost', '1,5', '1,6'])
     assert.equal(await db.keys.get('done'), '012345')
   }))
 
-test('in an outage, the wait behind a group counts towards the deadline of a call', () =>
+test('in an outage, the wait behind a frame counts towards the deadline of a call', () =>
   runConnected({ seed: 'outage', nodes: 1 }, async ({ cluster, connect, wait }) => {
     const db = await connect(undefined, { deadlineMs: 10_000 })
     await db.keys.set('log', '')
@@ -193,7 +193,7 @@ test('in an outage, the wait behind a group counts towards the deadline of a cal
     assert(await Promise.race([rejected, wait(13_000)]), 'a call has outlived its deadline')
   }))
 
-test('with several data groups, only commits in one slot form a group', () =>
+test('with several data groups, only commits in one slot form a frame', () =>
   runConnected(
     { seed: 'slots', nodes: 1, node: { dataGroups: 2 } },
     async ({ cluster, connect, loseNextReply }) => {
@@ -209,7 +209,7 @@ test('with several data groups, only commits in one slot form a group', () =>
         loseNextReply()
         const results = await Promise.all(keys.map((key) => append('x')(db.atomic(), key).commit()))
         for (const result of results) assert.deepEqual(result, { ok: true, replies: [1] })
-        assert.equal(requests.filter(({ mode }) => mode.kind === 'commit').length, singles)
+        assert.equal(requests.filter(({ members }) => members.length === 1).length, singles)
       }
     },
   ))
