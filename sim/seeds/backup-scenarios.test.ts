@@ -159,11 +159,11 @@ test('a backup never contains a partial atomic commit', async () => {
     next.scheduler,
     async () =>
       [
-        await collections.commit(READ_KEYS),
+        (await collections.commit({ members: [READ_KEYS], tag: null })).results[0],
         await milvus.execute('Query', queryRequest('documents_1', null)),
       ] as const,
   )
-  assert(keys.kind === 'committed')
+  assert(keys?.kind === 'committed')
   const state = keyStateOf(keys.replies)
   documents.oracle.checkKeys(state, committed)
   assert.deepEqual(documents.oracle.checkRows(readQueryReply(found as never), new Set()), state.serials)

@@ -55,7 +55,6 @@ test('every field of a forwarded read round-trips through a slot', () => {
     number: 1,
     clusterVersion: 2,
     snapshot: { id: 'a', step: 'read', database: 'b', name: 'c', fingerprint: 'd' },
-    sequence: 4,
     nowMs: 5,
     clockOffsetMs: 6,
     resultBytesMax: 7,

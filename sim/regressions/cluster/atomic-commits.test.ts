@@ -6,12 +6,13 @@ import { shardId } from '../../../src/collections/shard/shard-records.ts'
 import { slotOf } from '../../../src/kv/slot.ts'
 import { ABSENT_REVISION } from '../../../src/kv/transactions/atomic-outcome.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/common/group-options.ts'
-import type { CommitRequest } from '../../../src/server/collections/commits/commit-request.ts'
+import type { MemberResult } from '../../../src/server/collections/commits/member-results.ts'
 import { REQUEST_ID_HEADER } from '../../../src/server/collections/commits/request-tags.ts'
 import type { RowRequest } from '../../../src/server/collections/commits/resolve-statements.ts'
 import { makeMachines } from '../../../src/server/machines.ts'
 import type { NodeOptions } from '../../../src/server/node-options.ts'
 import { rowsOfVersion } from '../../checkers/document-oracle.ts'
+import type { AtomicCommit } from '../../cluster/milvus-client.ts'
 import { startScenario } from '../../cluster/scenario.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
 import {
@@ -60,7 +61,12 @@ async function begin(request: object, node: Partial<NodeOptions> = {}) {
       method,
       milvus.execute(method, given, (name) => (name === REQUEST_ID_HEADER ? id : undefined)),
     ) as never
-  const commit: typeof collections.commit = (...args) => settle('a commit', collections.commit(...args))
+  const startCommit = async (
+    { tag, ...member }: AtomicCommit,
+    caller?: Parameters<typeof collections.commit>[1],
+  ): Promise<MemberResult> =>
+    (await collections.commit({ members: [member], tag }, caller)).results[0] ?? assert.fail()
+  const commit: typeof startCommit = (...args) => settle('a commit', startCommit(...args))
   const create = async (given: object): Promise<void> => {
     await call('CreateCollection', given)
     await call('LoadCollection', given)
@@ -71,6 +77,7 @@ async function begin(request: object, node: Partial<NodeOptions> = {}) {
     settle,
     running,
     call,
+    startCommit,
     commit,
     create,
     rows: async (name = NAME) => readQueryReply(await call('Query', queryRequest(name, null))),
@@ -92,7 +99,7 @@ async function begin(request: object, node: Partial<NodeOptions> = {}) {
   }
 }
 
-function rowsOnly(...rows: readonly RowRequest[]): CommitRequest {
+function rowsOnly(...rows: readonly RowRequest[]): AtomicCommit {
   return { ...commandsOnly(), rows }
 }
 
@@ -132,7 +139,7 @@ test('a commit is one log entry, and its filters match the rows as they were bef
   )
 })
 
-test('commits with conflicting filters are re-planned, with or without a request ID', async () => {
+test('commits with conflicting filters take effect in turn, with or without a request ID', async () => {
   const world = await begin(createRequest(NAME, SHAPE))
   await world.commit(FIRST)
   const serials = [2, 3, 6, 7, 10, 11]
@@ -145,7 +152,7 @@ test('commits with conflicting filters are re-planned, with or without a request
       lowestUnacknowledged: 1,
     }
     const request = replaceRequest(NAME, { document: 0, serial, previous: 0 }, ABSENT_REVISION)
-    return world.running.collections.commit({ ...request, checks: [], tag: serial % 2 === 0 ? tag : null })
+    return world.startCommit({ ...request, checks: [], tag: serial % 2 === 0 ? tag : null })
   })
   await world.settle('the commits', Promise.all(commits))
   const result = await world.commit(READ_KEYS)

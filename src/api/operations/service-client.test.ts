@@ -4,7 +4,7 @@ import { startScenario } from '../../../sim/cluster/scenario.ts'
 import { CollectionCatalog } from '../../server/collections/collection-catalog.ts'
 import { type Caller, createExecutor } from './executor.ts'
 import { readWithNewFields } from './service-client.ts'
-import type { Operations } from './table.ts'
+import type { NodeOperations } from './table.ts'
 
 test('a read is repeated only if a field was added while it ran', async () => {
   for (const [nextFieldId, expected] of [
@@ -27,7 +27,7 @@ test('a gateway that has not learnt of a new field returns its value in a row th
   const node = cluster.nodes[0]?.running ?? assert.fail('the node serves')
   const origin = { protocol: 'milvus', address: '' }
   const execute = createExecutor({ node, principal: node.access.system, origin } as Caller)
-  const call = (name: keyof Operations, ...args: unknown[]): Promise<unknown> =>
+  const call = (name: keyof NodeOperations, ...args: unknown[]): Promise<unknown> =>
     settle(name, execute(name, args, { database: 'default', requestId: null, signal: undefined }))
   await call('create', 'rows', { schema: { old: 'integer' } })
   const stale = await settle(
@@ -36,7 +36,7 @@ test('a gateway that has not learnt of a new field returns its value in a row th
   )
   await call('create', 'rows', { schema: { old: 'integer', added: 'integer?' } })
   const rows = [{ id: 1, old: 1, added: 2 }]
-  await call('write', 'rows', 'Insert', rows)
+  await call('rowCommits', [['change', ['Insert', 'rows', rows]]])
 
   // The first catalog read precedes the change, and only a second one updates the node's copy.
   const known = t.mock.getter(CollectionCatalog.prototype, 'known', () => stale)

@@ -4,12 +4,16 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeField } from '../../../test/support/collections/arbitrary-rows.ts'
 import { definitionOf, HostedShard, SHARD } from '../../../test/support/collections/hosted-shard.ts'
+import type { ViewReply, ViewRequest } from '../../server/collections/view-messages.ts'
+import { bytesToBuffer } from '../../base/bytes.ts'
+import { decodeRecordBatch, type EncodedBatch } from '../record-batch.ts'
 import { DataType } from '../schema.ts'
 import { matchesAny } from '../shard/watches.ts'
 import { finish } from '../task.ts'
-import { keysInBlock, type RowBlock, toRows } from '../values/row-block.ts'
+import { keysInBlock, type RowBlock, toBlock, toRows } from '../values/row-block.ts'
 import { digestOf } from './digest.ts'
-import type { Execution, Program, ProgramMember, ProgramStatement, RowOperation } from './program.ts'
+import type { Member } from './execute-round.ts'
+import type { Execution, Program, ProgramStatement, RowOperation } from './program.ts'
 import type { Table } from './table.ts'
 
 const ID = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
@@ -62,21 +66,38 @@ const setEmail = (id: number, email: string) =>
   statement({ ...UPDATE, selection: [id], changes: [undefined, email] })
 const deposit = (id: number, by: number) =>
   statement({ ...UPDATE, selection: [id], increments: [{ field: BALANCE.id, name: BALANCE.name, by }] })
-const member = (...statements: ProgramStatement[]): ProgramMember => ({ statements, isAborted: false })
+const write = (...statements: ProgramStatement[]): Member => ({ goal: 'write', statements })
+const ON_SHARD = { shards: [SHARD], revisions: [0], nowMs: 0, clockOffsetMs: 0 } as const
 
-function run(goal: Program['goal'], ...members: ProgramMember[]): Execution {
-  const program = { goal, watches: 'all', members } as const
-  const request = {
-    kind: 'program',
-    program,
-    shards: [SHARD],
-    revisions: [0],
-    nowMs: 0,
-    clockOffsetMs: 0,
-  } as const
-  const reply = finish(shard.host.read({ shard: '', request, sinceSeconds: 0, checkCancelled: () => {} }))
+function ask(request: ViewRequest): ViewReply {
+  return finish(shard.host.read({ shard: '', request, sinceSeconds: 0, checkCancelled: () => {} }))
+}
+
+function run(goal: Program['goal'], ...statements: ProgramStatement[]): Execution {
+  const reply = ask({ kind: 'program', program: { goal, statements, isWatching: true }, ...ON_SHARD })
   assert(reply.kind === 'executed')
   return reply
+}
+
+/** Runs the members as one frame, after the commands whose batches are `pending`. */
+function round(members: readonly Member[], pending: readonly EncodedBatch[] = []) {
+  const frames = [{ members, stores: [0], command: 0, isOrdered: false, waitedMs: 0 }]
+  const shards = [{ pending: pending.map(({ bytes }) => bytes), holds: [] }]
+  const reply = ask({ kind: 'round', round: { frames, shards }, isShared: false, ...ON_SHARD })
+  assert(reply.kind === 'written')
+  const { output } = reply
+  return { outcomes: output.frames.flat(), batches: output.commands.flat().flatMap(([, batches]) => batches) }
+}
+
+/** The balance of each account that the batches store. */
+function written(batches: readonly EncodedBatch[]): object {
+  const entries = batches.flatMap(({ bytes }) => {
+    const batch = decodeRecordBatch(bytesToBuffer(bytes))
+    assert(batch.kind === 'rows')
+    const block = toBlock(batch.rows)
+    return keysInBlock(block, ID).map((id, at) => [id, keysInBlock(block, BALANCE)[at]])
+  })
+  return Object.fromEntries(entries)
 }
 
 function done({ conclusion }: Execution) {
@@ -90,56 +111,75 @@ function balances(execution: Execution): unknown[] {
 }
 
 test('a statement sees the updates and deletes of the statements before it', () => {
-  assert.deepEqual(balances(run('write', member(deposit(1, -30), deposit(2, 30), get(1, 2)))), [70, 80])
-  assert.deepEqual(balances(run('write', member(remove(1), get(1, 2)))), [50])
+  assert.deepEqual(balances(run('write', deposit(1, -30), deposit(2, 30), get(1, 2))), [70, 80])
+  assert.deepEqual(balances(run('write', remove(1), get(1, 2))), [50])
 })
 
-test('a write returns its rows in one record batch and leaves the stored rows unchanged', () => {
-  assert.equal(run('write', member(deposit(1, -30), deposit(2, 30))).shards[0]?.batches.length, 1)
-  assert.deepEqual(balances(run('read', member(get(1, 2)))), [100, 50])
+test('a round returns its rows in one record batch and leaves the stored rows unchanged', () => {
+  const { batches } = round([write(deposit(1, -30), deposit(2, 30)), write(deposit(2, 1))])
+  assert.deepEqual([batches.length, written(batches)], [1, { 1: 70, 2: 81 }])
+  assert.deepEqual(balances(run('read', get(1, 2))), [100, 50])
 })
 
-test('a preview shows the effect of a write but returns no record batch', () => {
-  const preview = run('read', member(deposit(1, 5), get(1)))
-  assert.deepEqual(balances(preview), [105])
-  assert.deepEqual(preview.shards[0]?.batches, [])
+test('a round reads the rows of the commands in flight, and does not write them again', () => {
+  const first = round([write(deposit(1, -30), deposit(2, 30))])
+  assert.deepEqual(written(round([write(deposit(2, 1))], first.batches).batches), { 2: 81 })
+  const deleted = round([write(remove(1))])
+  assert.deepEqual(round([write(deposit(1, 1))], deleted.batches).batches, [])
 })
 
-test('an update conflicts with a write to its row or its unique value, and with no other', () => {
-  const { watches } = run('write', member(setEmail(1, 'c@example.com'))).shards[0] ?? assert.fail()
-  const conflicts = (row: RowBlock): boolean => matchesAny(watches, [toRows(schema, row)])
-  assert(conflicts(account(1, 'a@example.com', 0)))
-  assert(conflicts(account(3, 'c@example.com', 0)))
-  assert(!conflicts(account(2, 'b@example.com', 0)))
+test('a preview shows the effect of a write but stores nothing', () => {
+  assert.deepEqual(balances(run('read', deposit(1, 5), get(1))), [105])
+  assert.deepEqual(balances(run('read', get(1))), [100])
 })
 
-test('a duplicate unique value rejects the whole program', () => {
-  const { conclusion, shards } = run('write', member(deposit(2, 5), setEmail(1, 'b@example.com')))
-  assert(conclusion.kind === 'rejected')
-  assert.deepEqual(conclusion.rejection.fields, ['email'])
-  assert.deepEqual(shards[0]?.batches, [])
+test('an update watches its row, and no other', () => {
+  const [watches = assert.fail()] = run('write', setEmail(1, 'c@example.com')).watches
+  const matches = (row: RowBlock): boolean => matchesAny(watches, [toRows(schema, row)])
+  assert(matches(account(1, 'a@example.com', 0)))
+  assert(!matches(account(2, 'b@example.com', 0)))
 })
 
-test('a commit may swap unique values, but a group must keep them unique after each statement', () => {
-  const swap = member(setEmail(1, 'b@example.com'), setEmail(2, 'a@example.com'))
-  assert.equal(run('write', swap).conclusion.kind, 'done')
-  assert.equal(run('group', swap).conclusion.kind, 'rejected')
+test('a duplicate unique value rejects the whole member, and no other', () => {
+  const { outcomes, batches } = round([
+    write(deposit(2, 5), setEmail(1, 'b@example.com')),
+    write(deposit(1, 1)),
+  ])
+  assert(outcomes[0]?.kind === 'rejected')
+  assert.deepEqual(outcomes[0].rejection.fields, ['email'])
+  assert.deepEqual(written(batches), { 1: 101 })
 })
 
-test('a group rolls back a transaction whose read an earlier one has changed, and keeps the others', () => {
+test('a unique value is taken once an earlier member or a command in flight has written it', () => {
+  const [first, second] = [write(setEmail(1, 'c@example.com')), write(setEmail(2, 'c@example.com'))]
+  assert.equal(round([first, second]).outcomes[1]?.kind, 'rejected')
+  assert.equal(round([second], round([first]).batches).outcomes[0]?.kind, 'rejected')
+})
+
+test('one member may swap unique values, but two members may not', () => {
+  const swap = [setEmail(1, 'b@example.com'), setEmail(2, 'a@example.com')]
+  const kindsOf = (...members: Member[]) => round(members).outcomes.map(({ kind }) => kind)
+  assert.deepEqual(kindsOf(write(...swap)), ['done'])
+  assert.deepEqual(kindsOf(...swap.map((one) => write(one))), ['rejected', 'rejected'])
+})
+
+test('a round discards a transaction whose read an earlier member has changed, and keeps the others', () => {
   const compared = { fields: table.storedFields, dynamicKeys: null, offset: 0 }
-  const expected = digestOf(table, compared, done(run('read', member(get(1)))).effects.flat())
+  const expected = digestOf(table, compared, done(run('read', get(1))).effects.flat())
   // Both transfers have seen a balance of 100 in account 1, and expect each update to change one row.
-  const transfer = member(
+  const transfer = write(
     { ...deposit(2, 100), expected: 1 },
     { ...get(1), expected, compared },
     { ...deposit(1, -100), expected: 1 },
   )
-  const group = run('group', transfer, transfer, member(deposit(2, 1), get(1, 2)))
-  assert.deepEqual(done(group).staleMembers, [1])
-  assert.deepEqual(balances(group), [0, 151])
+  const { outcomes, batches } = round([transfer, transfer, write(deposit(2, 1))])
+  assert.deepEqual(
+    outcomes.map(({ kind }) => kind),
+    ['done', 'stale', 'done'],
+  )
+  assert.deepEqual(written(batches), { 1: 0, 2: 151 })
 })
 
 test('an aborted transaction writes nothing', () => {
-  assert.deepEqual(run('write', { ...member(deposit(1, 5)), isAborted: true }).shards[0]?.batches, [])
+  assert.deepEqual(round([{ ...write(deposit(1, 5)), goal: 'read' }]).batches, [])
 })

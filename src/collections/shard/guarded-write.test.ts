@@ -56,6 +56,41 @@ test('a write conflicts only with changes to its own keys after its read', () =>
   }
 })
 
+test('the write of a round conflicts with any batch after its read, even one of other keys', () => {
+  const shard = new MemoryShard()
+  assert.equal(write(shard, upsert(1), { unchangedSince: 1, round: 'a' }), 'applied')
+  assert.equal(write(shard, upsert(2), { unchangedSince: 1, round: 'b' }), 'conflict')
+  // This write has predicted a batch that never arrived.
+  assert.equal(write(shard, upsert(2), { unchangedSince: 3, round: 'b' }), 'conflict')
+  assert.equal(write(shard, upsert(2), { unchangedSince: 2, round: 'b' }), 'applied')
+})
+
+test('a pipelined write applies only directly after the write that it follows', () => {
+  const next = { unchangedSince: 2, follows: 'a', round: 'b' }
+  const cases: readonly (readonly [readonly Partial<WriteGuards>[], string])[] = [
+    [[{ unchangedSince: 1, round: 'a' }], 'applied'],
+    // Another writer has taken the sequence of the write 'a', with or without a round of its own.
+    [[{ unchangedSince: 1, round: 'other' }], 'conflict'],
+    [[{}], 'conflict'],
+    [[{ unchangedSince: 1, round: 'a' }, {}], 'conflict'],
+    [[], 'conflict'],
+  ]
+  for (const [earlier, expected] of cases) {
+    const shard = new MemoryShard()
+    for (const guards of earlier) write(shard, upsert(1), guards)
+    assert.equal(write(shard, upsert(2), next), expected, JSON.stringify(earlier))
+  }
+})
+
+test('the retry of a pipelined write gets its first result, and leaves the chain intact', () => {
+  const shard = new MemoryShard()
+  const first = { unchangedSince: 1, round: 'a', request: { id: 'ab', delivery: null, result: 7 } }
+  write(shard, upsert(1), first)
+  write(shard, upsert(2), { unchangedSince: 2, follows: 'a', round: 'b' })
+  assert.equal(write(shard, upsert(1), first), 'duplicate 7')
+  assert.equal(write(shard, upsert(3), { unchangedSince: 3, follows: 'b' }), 'applied')
+})
+
 test('compaction that discards a tombstone does not hide the conflict', () => {
   // With a live row the tombstone's record is replaced; without one it is removed.
   for (const deleted of [[1], [1, 2]]) {

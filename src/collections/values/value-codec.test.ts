@@ -4,7 +4,7 @@ import { inspect } from 'node:util'
 import fc from 'fast-check'
 import { decodeValue, encodeValue } from './value-codec.ts'
 
-const INVALID = { name: 'HoldfastError', code: 'parameterInvalid' }
+const INVALID = { kind: 'parameterInvalid' }
 const describe = (value: unknown): string =>
   inspect(value, { depth: null, maxArrayLength: null, maxStringLength: null })
 const roundTrip = (value: unknown): unknown => decodeValue(encodeValue(value))

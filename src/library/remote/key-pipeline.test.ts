@@ -222,3 +222,20 @@ test('a call without a deadline outlasts a full disk, and ends at an error that 
     assert.deepEqual(await result, stored)
   }
 })
+
+test('frames with rows are in flight together, but never beside another call', async (t) => {
+  const { add, connection, pipeline } = setUp(t)
+  const addFrame = (name: string): Promise<unknown> =>
+    pipeline.add({ name, message: [name], bytes: 1, retry: 'once', isCheap: false, isQueued: true })
+  const results = [add('once', 'set', 'a'), addFrame('first'), addFrame('second'), add('read', 'get', 'a')]
+  const link = await connection(0)
+  assert.deepEqual(link.sent.splice(0), ['set a 1'])
+  link.reply('OK')
+  assert.deepEqual(link.sent.splice(0), ['first 2', 'second 3'])
+  link.reply(1)
+  assert.deepEqual(link.sent, [])
+  link.reply(2)
+  assert.deepEqual(link.sent, ['get a'])
+  link.reply('v')
+  assert.deepEqual(await Promise.all(results), ['OK', 1, 2, 'v'])
+})

@@ -15,7 +15,6 @@ import type { Reply } from '../../../kv/reply.ts'
 import { slotOf } from '../../../kv/slot.ts'
 import { outcomeOfReply } from '../../../kv/transactions/atomic-outcome.ts'
 import { LEASE_LOST } from '../../../kv/types/queue/leases.ts'
-import { internalCommand } from '../../../redis/data-request.ts'
 import { type CheckedJob, checkJobs, outboxPartOf } from './commit-jobs.ts'
 import { OutboxRelay } from './outbox-relay.ts'
 
@@ -41,7 +40,7 @@ class Groups {
   })
 
   check(args: string[], readsFences = false): Promise<readonly CheckedJob[]> {
-    return checkJobs(this.relay, [{ command: internalCommand(args), position: 0, ...LANE }], readsFences)
+    return checkJobs(this.relay, [{ command: { args, database: 0, member: 0 }, position: 0, ...LANE }], readsFences)
   }
 
   append(jobs: readonly CheckedJob[]): ReturnType<typeof outcomeOfReply> {

@@ -1,4 +1,4 @@
-/** The guards of the statement executor, on one view and without a node. */
+/** The statement executor, on one view and without a node. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -18,12 +18,10 @@ import type { Table } from '../../../collections/executor/table.ts'
 import { storedRows } from '../../../collections/missing-values.ts'
 import { DataType } from '../../../collections/schema.ts'
 import { affectsReads } from '../../../collections/shard/predicates.ts'
-import { matchesAny } from '../../../collections/shard/watches.ts'
 import { finish, type Task } from '../../../collections/task.ts'
 import type { Cell } from '../../../collections/values/cells.ts'
 import { keysInBlock, type RowBlock, toRows } from '../../../collections/values/row-block.ts'
 import { ShardView } from '../../../collections/view/shard-view.ts'
-import { programOf } from '../statements/row-plan.ts'
 import type { ViewReply } from '../view-messages.ts'
 
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
@@ -100,20 +98,13 @@ function store(shard: HostedShard, rows: readonly Row[], schema = TABLE.schema):
 
 const shardWith = (rows: readonly Row[]): HostedShard => store(new HostedShard(DEFINITION), rows)
 
+const ON_SHARD = { shards: [SHARD], revisions: [0], nowMs: NOW_MS, clockOffsetMs: 0 } as const
+
+const statementOf = (one: Statement): ProgramStatement => ('kind' in one ? { operations: [one] } : one)
+
 function start({ host }: HostedShard, statements: readonly Statement[]): Task<ViewReply> {
-  const program = programOf(
-    'write',
-    'all',
-    statements.map((one) => ('kind' in one ? { operations: [one] } : one)),
-  )
-  const request = {
-    kind: 'program',
-    program,
-    shards: [SHARD],
-    revisions: [0],
-    nowMs: NOW_MS,
-    clockOffsetMs: 0,
-  } as const
+  const program = { goal: 'write', statements: statements.map(statementOf) } as const
+  const request = { kind: 'program', program, ...ON_SHARD } as const
   return host.read({ shard: '', request, sinceSeconds: 0, checkCancelled: () => {} })
 }
 
@@ -132,13 +123,22 @@ function lastValues(execution: Execution, field = KEY): readonly unknown[] {
   return keysInBlock(effectsOf(execution).at(-1)?.rows as RowBlock, field)
 }
 
-/** For each row, whether a replica would refuse the statement's commit after a write of that row. */
+/** For each row, whether a starving transaction with this statement would defer a write of that row. */
 function conflicts(statement: Statement, ...rows: readonly Row[]): boolean[] {
-  const { watches, narrowed } = run(shardWith(numbered(3)), statement).shards[0] ?? assert.fail()
-  return rows.map((row) => {
-    const written = [toRows(TABLE.schema, blockOf([row]))]
-    return matchesAny(watches, written) && affectsReads(narrowed ?? 'all', written)
-  })
+  // No result has this digest, so the transaction is stale.
+  const statements = [{ ...statementOf(statement), expected: '' }]
+  const members = [{ goal: 'write', statements, isWatching: true }] as const
+  const round = {
+    frames: [{ members, stores: [0], command: 0, isOrdered: false, waitedMs: 0 }],
+    shards: [{ pending: [], holds: [] }],
+  }
+  const request = { kind: 'round', round, isShared: false, ...ON_SHARD } as const
+  const { host } = shardWith(numbered(3))
+  const reply = finish(host.read({ shard: '', request, sinceSeconds: 0, checkCancelled: () => {} }))
+  const outcome = reply.kind === 'written' ? reply.output.frames[0]?.[0] : undefined
+  assert(outcome?.kind === 'stale')
+  const reads = outcome.reads?.[0] ?? assert.fail('no reads')
+  return rows.map((row) => affectsReads(reads, [toRows(TABLE.schema, blockOf([row]))]))
 }
 
 test('a lookup watches its present and absent keys', () => {
@@ -153,9 +153,8 @@ test('a filter watches the rows that stop or start to match', () => {
       assert.deepEqual(conflicts(read(filter), [2, 0], [9, 2], [1, 0]), [true, true, false], filter)
 })
 
-test('a skipped read watches the predicate of its filter', () => {
-  const skipped = { operations: [count('n > 5')], expected: '', unchanged: [] }
-  assert.deepEqual(conflicts(skipped, [9, 6], [9, 5]), [true, false])
+test('a range that matches no row watches the predicate of its filter', () => {
+  assert.deepEqual(conflicts(count('n > 5'), [9, 6], [9, 5]), [true, false])
 })
 
 test('a read is stale if a cell that the callback saw has changed', () => {
@@ -163,7 +162,7 @@ test('a read is stale if a cell that the callback saw has changed', () => {
   const expected = digestOf(TABLE, compared, effectsOf(run(shardWith([[1, 23]]), get(1, 12))))
   const isStale = (row: Row): boolean => {
     const { conclusion } = run(shardWith([row]), { operations: [get(1, 12)], expected, compared })
-    return conclusion.kind === 'done' && conclusion.staleMembers.length > 0
+    return conclusion.kind === 'stale'
   }
   assert.deepEqual(
     [

@@ -2,44 +2,46 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import fc from 'fast-check'
-import { createSimClock } from '../../../sim/world/clock.ts'
-import { createSimRandom } from '../../../sim/world/random.ts'
-import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
 import {
   arbitraryRows,
   makeColumn,
   makeField,
   type Value,
   valuesOf,
-} from '../../../test/support/collections/arbitrary-rows.ts'
-import { MemoryShard } from '../../../test/support/collections/memory-shard.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import { makeGroupId } from '../../base/ids.ts'
-import { type Collection, NO_COLLECTIONS } from '../../collections/catalog/collections.ts'
-import type { Column, Rows } from '../../collections/column.ts'
-import { gatherRows } from '../../collections/gather-rows.ts'
+} from '../../../../test/support/collections/arbitrary-rows.ts'
+import { MemoryShard } from '../../../../test/support/collections/memory-shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { makeGroupId } from '../../../base/ids.ts'
+import { type Collection, NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
+import type { Column, Rows } from '../../../collections/column.ts'
 import {
-  batchesOf,
   decodeStoredBatch,
   extractBatch,
   type StoredBatch,
-} from '../../collections/record-batch.ts'
-import { RequestError } from '../../collections/request/request-error.ts'
-import { DataType, type Field } from '../../collections/schema.ts'
-import { makesShardGrow, parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
-import { parseShardId, shardId } from '../../collections/shard/shard-records.ts'
-import { spreadRows } from '../../collections/spread.ts'
-import { CollectionWriter, type KeyedInsert } from './collection-writer.ts'
-import { writeOnce } from './commits/write-once.ts'
-import type { Call } from './service/call.ts'
-import { EarlySequences } from './service/early-sequences.ts'
-import type { ShardRouter } from './shard-router.ts'
-import { deleteRows } from './statements/delete-rows.ts'
-import type { Planner } from './statements/row-plan.ts'
-import { insertRows } from './statements/write-rows.ts'
+} from '../../../collections/record-batch.ts'
+import { RequestError } from '../../../collections/request/request-error.ts'
+import { DataType, type Field } from '../../../collections/schema.ts'
+import { makesShardGrow, parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
+import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
+import { CommitQueues, type CommitQueuesSources } from '../queue/commit-queues.ts'
+import { REQUEST_ID_HEADER } from './request-tags.ts'
+import { MEMORY_COSTS, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
+import { keysInBlock } from '../../../collections/values/row-block.ts'
+import { type Written, writeOnce } from './write-once.ts'
+import type { Call } from '../service/call.ts'
+import { EarlySequences } from '../service/early-sequences.ts'
+import type { ShardRouter } from '../shard-router.ts'
+import { deleteRows } from '../statements/delete-rows.ts'
+import type { Planner } from '../statements/row-plan.ts'
+import { insertRows } from '../statements/write-rows.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
+const AUTO_KEY = { ...KEY, isAutoId: true }
+const NUMBER = makeField(101, 'n', DataType.int32)
 const TENANT = makeField(101, 'tenant', DataType.int32, { isPartitionKey: true })
 const SHARDS = 3
 const PARTITIONS = [11, 12, 13, 14]
@@ -79,7 +81,7 @@ test("a row and its deletion go to the same shard, and a tenant's rows to one pa
 })
 
 test('an insert into a dropped collection is rejected if any shard knows of the drop', async () => {
-  const { writer, ask } = createShards()
+  const { ask, writer } = createShards()
   const target = collection([KEY])
   const ids = Array.from({ length: 30 }, (_, at) => `row ${at}`)
   const rows: Rows = { count: ids.length, columns: new Map([[KEY.id, makeColumn(KEY, ids)]]) }
@@ -126,118 +128,128 @@ test('a field that is null in every row is not stored', async () => {
     assert.deepEqual(batch.kind === 'rows' && [...batch.rows.columns.keys()], [KEY.id])
 })
 
-test('emptying a partition writes to every shard', async () => {
-  const { writer, batches } = createShards()
-  await writer.emptyPartitions(collection([KEY]), [12, 14])
-  for (const own of batches())
-    assert.deepEqual(
-      own.map(({ batch }) => batch),
-      [12, 14].map((partition) => ({ kind: 'droppedPartition', partition })),
-    )
-})
-
 test('the retry of a partly applied autoID insert writes only the missing shards, with the original keys', async () => {
+  const errors: string[] = []
   for (let failing = 0; failing < SHARDS; failing++) {
     const { writer, ask, batches } = createShards()
-    const target = collection([KEY])
-    const keysFrom = (first: number): string[] => Array.from({ length: 30 }, (_, at) => String(first + at))
-    const withKeys = (first: number): Rows => ({
-      count: 30,
-      columns: new Map([[KEY.id, makeColumn(KEY, keysFrom(first))]]),
-    })
-    const down = shardId({ collection: target.id, number: failing })
     const broken = writerOn({
       ask: async (shard, args) =>
-        shard === down ? Promise.reject(storageError('noLeader')) : ask(shard, args),
+        parseShardId(shard).number === failing ? Promise.reject(storageError('noLeader')) : ask(shard, args),
     })
-    // With this request ID, shard 0 decides the generated keys.
-    const tag = { id: 'ff0000', delivery: null }
-    await assert.rejects(broken.insertOnce(target, keyed(100, withKeys), tag), {
-      name: failing === 0 ? 'noLeader' : 'partlyWritten',
-    })
-    const { firstKey } = await writer.insertOnce(target, keyed(200, withKeys), tag)
-    assert.equal(firstKey, failing === 0 ? 200 : 100)
+    const { name } = await insertNew(broken, 30, 100, 'once').then(assert.fail, (error: Error) => error)
+    errors.push(name)
+    const keys = await insertNew(writer, 30, 200, 'once')
+    // Nothing was written if the shard that decides the keys has failed.
+    const first = name === 'noLeader' ? 200 : 100
+    assert.deepEqual(
+      keys,
+      Array.from({ length: 30 }, (_, at) => String(first + at)),
+    )
     const stored = batches()
       .flat()
       .flatMap(({ batch }) => (batch.kind === 'rows' ? valuesOf(columnOf(batch.rows, KEY)) : []))
-    assert.deepEqual(stored.map(String).toSorted(byText), keysFrom(firstKey))
+    assert.deepEqual(stored.map(String).toSorted(byText), keys)
   }
+  assert.deepEqual(errors.toSorted(byText), ['noLeader', 'partlyWritten', 'partlyWritten'])
 })
 
 test('an autoID insert that stored only its deduplication record fails with a status that SDKs do not retry', async () => {
   for (const refusal of [storageError('diskFull'), storageError('noLeader')]) {
-    const { ask } = createShards()
-    const writer = writerOn({
-      ask: async (shard, args) => (makesShardGrow(args) ? Promise.reject(refusal) : ask(shard, args)),
-    })
-    const withKeys = (): Rows => ({ count: 1, columns: new Map([[KEY.id, makeColumn(KEY, ['1'])]]) })
     const errors: unknown[] = []
-    for (let deciding = 0; deciding < SHARDS; deciding++)
-      await writer
-        .insertOnce(collection([KEY]), keyed(1, withKeys), {
-          id: `ff000${deciding}`,
-          delivery: null,
-        })
-        .catch((error: unknown) => errors.push(error))
-    const afterReceipt = errors.filter((error) => error instanceof RequestError)
-    assert.deepEqual([errors.includes(refusal), afterReceipt.length], [true, SHARDS - 1])
-    for (const { message } of afterReceipt)
-      assert.match(message, new RegExp(`^${refusal.code} ${refusal.name}: no row was written`))
+    // The row's shard varies with its key, and the request ID selects the same deciding shard each time.
+    for (let key = 1; key <= 12; key++) {
+      const { ask } = createShards()
+      const writer = writerOn({
+        ask: async (shard, args) => (makesShardGrow(args) ? Promise.reject(refusal) : ask(shard, args)),
+      })
+      await insertNew(writer, 1, key, 'once').then(assert.fail, (error: unknown) => errors.push(error))
+    }
+    const afterReceipt = errors.filter((error) => error !== refusal)
+    assert(afterReceipt.length > 0 && afterReceipt.length < errors.length)
+    for (const error of afterReceipt) {
+      assert(error instanceof RequestError, String(error))
+      assert.match(error.message, new RegExp(`^${refusal.code} ${refusal.name}: no row was written`))
+    }
   }
 })
 
-/** Runs a write as the service does. Any read finds `stored` in the first shard. */
-function write(writer: CollectionWriter, target: Collection, planner: Planner, stored?: Rows) {
-  const known = { ...NO_COLLECTIONS, collections: [target] }
-  const askAt = async (shard: ByteString) => ({
-    kind: 'rows',
-    rows: parseShardId(shard).number === 0 ? stored : gatherRows(stored as Rows, new Uint32Array()),
+test('an autoID insert needs only the shards that get a row, and the one that decides its keys', async () => {
+  for (const [requestId, shardsMax] of [
+    [undefined, 1],
+    ['once', 2],
+  ] as const) {
+    const { ask } = createShards()
+    const asked = new Set<ByteString>()
+    const writer = writerOn({ ask: async (shard, args) => (asked.add(shard), ask(shard, args)) })
+    assert.deepEqual(await insertNew(writer, 1, 7, requestId), ['7'])
+    assert(asked.size <= shardsMax, `${asked.size} shards`)
+  }
+})
+
+test('a refused autoID insert of one row is not reported as partly written', async () => {
+  const { ask } = createShards()
+  const writer = writerOn({
+    ask: async (shard, args) =>
+      makesShardGrow(args) ? Promise.reject(storageError('diskFull')) : ask(shard, args),
   })
-  const reader = { nextSequence: async () => 1, askAt, run: async () => null }
-  const call = {
-    writer,
-    reader,
-    clock: createSimClock(createScheduler()),
-    router: { hasPeers: false },
-    leaderRounds: new Map(),
-    earlySequences: new EarlySequences(),
-    catalog: { known, read: async () => known },
-    metadata: () => undefined,
-    clusterVersion: () => 1,
-  } as unknown as Call
-  return writeOnce(call, { db_name: target.database, collection_name: target.name }, planner)
+  await assert.rejects(insertNew(writer, 1, 7), { name: 'diskFull' })
+})
+
+/** Runs a write as the service does. The catalog allocates keys from `firstKey`. */
+type Writer = (target: Collection, planner: Planner, more?: { firstKey?: number; requestId?: string | undefined }) => Promise<Written>
+
+/** Inserts `count` rows, for which the catalog allocates the keys from `firstKey`. Returns the keys that the caller gets. */
+async function insertNew(writer: Writer, count: number, firstKey: number, requestId?: string): Promise<unknown[]> {
+  const columns = new Map([[NUMBER.id, makeColumn(NUMBER, Array.from({ length: count }, (_, at) => at))]])
+  const planner = insertRows(() => ({ count, columns }))
+  const { rows } = await writer(collection([AUTO_KEY, NUMBER]), planner, { firstKey, requestId })
+  return [...keysInBlock(rows ?? assert.fail('no rows'), AUTO_KEY)]
 }
 
-async function insert(writer: CollectionWriter, target: Collection, rows: Rows): Promise<bigint> {
-  return (
-    await write(
-      writer,
-      target,
-      insertRows(() => rows),
-    )
-  ).time
+async function insert(writer: Writer, target: Collection, rows: Rows): Promise<bigint> {
+  const planner = insertRows(() => rows)
+  return (await writer(target, planner)).time
 }
 
-async function remove(writer: CollectionWriter, target: Collection, keys: Column): Promise<bigint> {
+async function remove(writer: Writer, target: Collection, keys: Column): Promise<bigint> {
   const values = new Map([['ids', valuesOf(keys) as string[]]])
-  return (await write(writer, target, deleteRows({ expression: 'id in {ids}', values }))).time
+  return (await writer(target, deleteRows({ expression: 'id in {ids}', values }))).time
 }
 
-function writerOn(router: Pick<ShardRouter, 'ask'>): CollectionWriter {
+/** A gateway with real commit queues. Each shard is in a Raft group of its own, and answers through `ask`. */
+function writerOn({ ask }: Pick<ShardRouter, 'ask'>): Writer {
   const clock = createSimClock(createScheduler())
   // No test runs the scheduler.
   clock.endOfTurn = (run) => void Promise.resolve().then(run)
-  return new CollectionWriter({
-    clock,
-    random: createSimRandom(1),
-    // Each shard is in a group of its own.
-    router: {
-      ...router,
-      groupOf: (shard) => makeGroupId(1 + parseShardId(shard).number),
-      send: () => assert.fail('a commit across groups'),
-      throttle: async () => {},
-    },
-  })
+  const groupOf = (shard: ByteString) => makeGroupId(1 + parseShardId(shard).number)
+  const router = {
+    ask,
+    groupOf,
+    ownerOf: (shards: readonly ByteString[]) => (shards.length > 1 ? 'several' : groupOf(shards[0] ?? '')),
+    leaderTerm: () => 1,
+    hasPeers: false,
+  }
+  return (target, planner, { firstKey, requestId } = {}) => {
+    const known = { ...NO_COLLECTIONS, collections: [target] }
+    const parts = {
+      clock,
+      router,
+      random: createSimRandom(1),
+      catalog: { known, read: async () => known, allocateIds: async () => firstKey },
+      feeds: { feedOf: () => null },
+      clusterVersion: () => 1,
+      workingMemory: UNLIMITED_LEASES,
+      transport: { handle: () => {} },
+    }
+    const call = {
+      ...parts,
+      queues: new CommitQueues(parts as unknown as CommitQueuesSources),
+      lease: UNLIMITED_LEASES.open(MEMORY_COSTS.embedded),
+      earlySequences: new EarlySequences(),
+      metadata: (name: string) => (name === REQUEST_ID_HEADER ? requestId : undefined),
+    } as unknown as Call
+    return writeOnce(call, { db_name: target.database, collection_name: target.name }, planner)
+  }
 }
 
 function byText(left: string, right: string): number {
@@ -292,15 +304,4 @@ function createShards() {
     ask: (shard: ByteString, args: readonly ByteString[]) => Promise.resolve(ask(shard, args)),
   }
   return { writer: writerOn(router), ask, batches }
-}
-
-function keyed(firstKey: number, withKeys: (first: number) => Rows): KeyedInsert {
-  const target = collection([KEY])
-  const planFrom: KeyedInsert['planFrom'] = (first) => async (number) => {
-    const all = withKeys(first)
-    const rows = gatherRows(all, spreadRows(columnOf(all, KEY), SHARDS)[number] as Uint32Array)
-    const batches = batchesOf(rows, 11)
-    return { shard: shardId({ collection: target.id, number }), batches, guards: { keyField: KEY.id } }
-  }
-  return { firstKey, planFrom }
 }

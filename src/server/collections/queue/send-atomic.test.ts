@@ -1,24 +1,24 @@
-/** The order of a group of commits among the writes to its buckets, in a Raft group that has moved slots. */
+/** The order of a frame of several commits among the writes to its buckets, in a Raft group that has moved slots. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createKvClient, TEST_START_MS } from '../../../test/support/kv-client.ts'
-import { BUCKETED_ID_OFFSET } from '../../base/buckets.ts'
-import { shardId } from '../../collections/shard/shard-records.ts'
-import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
-import { encodeScope, NO_PEER } from '../../kv/slots/scope.ts'
-import { sendCommit } from './commit-router.ts'
+import { createKvClient, TEST_START_MS } from '../../../../test/support/kv-client.ts'
+import { BUCKETED_ID_OFFSET } from '../../../base/buckets.ts'
+import { shardId } from '../../../collections/shard/shard-records.ts'
+import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from '../../../kv/sessions/ordered-session.ts'
+import { encodeScope, NO_PEER } from '../../../kv/slots/scope.ts'
+import { sendAtomic } from './send-atomic.ts'
 
 const id = Buffer.from(ORDERED_SESSION_PREFIX.padEnd(32, '0'), 'hex').toString('latin1')
 const scope = encodeScope([{ first: 0, last: 0, state: 'serving', move: 0, peer: NO_PEER }])
 
-test('a delayed write cannot undo a later one to any bucket of a group', async () => {
-  const [group, single] = [[0, 1], [1]]
+test('a delayed write cannot undo a later one to any bucket of a frame', async () => {
+  const [frame, single] = [[0, 1], [1]]
   for (const [delayed, later] of [
-    [group, single],
-    [single, group],
+    [frame, single],
+    [single, frame],
   ] as const) {
     const { host, timeMs, machineVersion } = createKvClient({ isCold: true, shards: () => 'applied' })
-    const router: Parameters<typeof sendCommit>[0] = {
+    const router: Parameters<typeof sendAtomic>[0] = {
       throttle: async () => {},
       send: async (_slots, command) => ({
         kind: 'reply',
@@ -26,7 +26,8 @@ test('a delayed write cannot undo a later one to any bucket of a group', async (
       }),
     }
     const commit = (sequence: number, buckets: readonly number[]) =>
-      sendCommit(router, {
+      sendAtomic(router, {
+        slots: [],
         checks: [],
         commands: [],
         shards: buckets.map((number) => ({
@@ -34,7 +35,7 @@ test('a delayed write cannot undo a later one to any bucket of a group', async (
           args: ['write'],
         })),
         tag: { id, startedMs: TEST_START_MS, sequence, lowestUnacknowledged: 1 },
-        isGroup: buckets.length > 1,
+        ordersAllSlots: buckets.length > 1,
       })
     assert.equal((await commit(2, later)).kind, 'committed')
     assert.deepEqual(await commit(1, delayed), SESSION_OVERTAKEN)
