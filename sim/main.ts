@@ -4,6 +4,7 @@
  */
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
+import { type CommitCounts, describeCommits } from './cluster/commit-watch.ts'
 import { runSeed, type SeedResult } from './seeds/run-seed.ts'
 import type { PlanLimits } from './seeds/seed-plan.ts'
 import { parseSeedRange } from './seeds/seed-range.ts'
@@ -175,6 +176,7 @@ async function runMany(
     await printSmallest(failed[0].seed, range.limits, TIMELINE_LINES, shrinkMs)
   }
   console.log(summary(results, failed.length, performance.now() - startMs, jobs))
+  console.log(commitSummary(results))
   console.log(faultSummary(results))
   console.log(`ran seeds ${range.from}..${next - 1}`)
   if (failed.length > 0) console.log(`failed seeds: ${failed.map(({ seed }) => seed).join(' ')}`)
@@ -212,6 +214,7 @@ function describe(result: SeedResult): string {
   return [
     `seed ${result.seed}: ${(result.virtualMs / 1000).toFixed(1)} virtual s, ${result.events} events,`,
     `${result.answered} answered, ${result.unknown} unknown, ${result.serials} serials, ${result.rows} row operations,`,
+    `${describeCommits(result.commits)},`,
     `${result.elections} elections, ${result.strikes} faults:`,
     `${faults.join(', ')}; trace ${result.traceHash}`,
   ].join(' ')
@@ -229,6 +232,13 @@ function summary(results: readonly SeedResult[], failed: number, realMs: number,
     `${sum((result) => result.elections)} elections;`,
     `majority-only availability checked in ${sum((result) => Number(result.wasMajorityChecked))}`,
   ].join(' ')
+}
+
+function commitSummary(results: readonly SeedResult[]): string {
+  const total: CommitCounts = { frames: 0, shared: 0, forwarded: 0, chained: 0, refused: 0 }
+  for (const { commits } of results)
+    for (const name of Object.keys(total) as (keyof CommitCounts)[]) total[name] += commits[name]
+  return `commit queues: ${describeCommits(total)}`
 }
 
 function faultSummary(results: readonly SeedResult[]): string {

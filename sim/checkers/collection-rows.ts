@@ -2,6 +2,7 @@
  * Compares the nodes' in-memory views with each other while they run, and with the records in their engines
  * after they stop. The rows are recomputed from the records independently of the product.
  */
+import { COUNTED_TABLE } from '../library/counters.ts'
 import assert from 'node:assert/strict'
 import { isBucketed } from '../../src/base/buckets.ts'
 import type { ByteString } from '../../src/base/bytes.ts'
@@ -66,8 +67,10 @@ export function compareRecords(
   const stored = new Map<ByteString, string>()
   const existing = existingCollections([...groups.values()])
   // The workloads of sharded tables and of integrity rules have other schemas, and check their rows themselves.
-  const hasSerials = (shard: ByteString): boolean =>
-    !isSharded(shard) && !existing.get(parseShardId(shard).collection)?.startsWith(`${INTEGRITY_TAG}_`)
+  const hasSerials = (shard: ByteString): boolean => {
+    const name = existing.get(parseShardId(shard).collection) ?? ''
+    return !isSharded(shard) && !name.startsWith(`${INTEGRITY_TAG}_`) && name !== COUNTED_TABLE
+  }
   for (const { host, indexes } of nodes) {
     for (const name of indexes) {
       const shard = shardOfIndexFile(name)

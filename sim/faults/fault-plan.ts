@@ -61,6 +61,7 @@ export type FaultKind =
   | 'rollingRestart'
   | 'clockLeap'
   | 'secondLoss'
+  | 'chainInterruption'
 
 export type FaultPlan = {
   /** The weights of the enabled kinds. Empty for a seed without faults. */

@@ -18,7 +18,13 @@ import { Atlas } from './atlas.ts'
 import { CLOCK_FAULTS } from './clock-faults.ts'
 import { CORRUPTION_FAULTS, destroyHost } from './corruption-faults.ts'
 import { DISK_FAULTS } from './disk-faults.ts'
-import { type FaultContext, type HostState, type Injectors, initialHostState } from './fault-context.ts'
+import {
+  type FaultContext,
+  type HostState,
+  type Injector,
+  type Injectors,
+  initialHostState,
+} from './fault-context.ts'
 import { drawKind, type FaultKind, type FaultPlan } from './fault-plan.ts'
 import { HOST_FAULTS } from './host-faults.ts'
 import { NETWORK_FAULTS } from './network-faults.ts'
@@ -290,13 +296,12 @@ export class Nemesis implements FaultContext {
   }
 
   /** Injects a fault at a moment that the caller chooses, unless the run has no faults. */
-  injectNow(kind: FaultKind): void {
-    if (this.#isActive && this.plan.weights.size > 0) this.#injectFault(kind)
+  injectNow(kind: FaultKind, inject: Injector | undefined = INJECTORS[kind]): void {
+    if (this.#isActive && this.plan.weights.size > 0) this.#injectFault(kind, inject)
   }
 
-  #injectFault(kind: FaultKind): void {
+  #injectFault(kind: FaultKind, inject = INJECTORS[kind]): void {
     if (this.#faultCounts >= this.plan.faultsMax) return
-    const inject = INJECTORS[kind]
     assert(inject !== undefined, `no injector for ${kind}`)
     if (!inject(this)) return
     this.#faultCounts += 1

@@ -74,6 +74,7 @@ export class LibraryClients {
             ...(world.hasOrderedSessions && {
               ...FOCUSED.transactions(slower),
               ...FOCUSED.integrity(slower),
+              counters: new Counters(world),
             }),
             drains: this.#drains,
           }

@@ -20,8 +20,10 @@ import { checkDirectories, checkProcesses } from '../checkers/leftovers.ts'
 import { checkLogicalTimes } from '../checkers/logical-time.ts'
 import { checkServedSlots } from '../checkers/served-slots.ts'
 import { expectAllKeysServed, expectAnyKeyServed, type ServedKeys } from '../checkers/service.ts'
+import { type CommitCounts, CommitWatch } from '../cluster/commit-watch.ts'
 import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
+import { interruptChains } from '../faults/chain-faults.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
 import { Nemesis, type NemesisCounts } from '../faults/nemesis.ts'
 import { LIBRARY_VERIFY_MS, type LibraryClients } from '../library/library-clients.ts'
@@ -79,6 +81,7 @@ export type SeedResult = {
   readonly serials: number
   /** The number of answered requests on collections. */
   readonly rows: number
+  readonly commits: CommitCounts
   readonly elections: number
   /**
    * Whether the run checked that a majority can serve alone. The check is skipped if the voters were about to change, or no
@@ -186,11 +189,15 @@ export async function runSeed(seed: number, options: SeedOptions = {}): Promise<
   archive?.watch(cluster)
   try {
     const result = await failOnUnhandledRejection(cluster.scheduler, () => run.run())
+    // The full-disk run has another cluster, whose commands must not trigger faults in this one.
+    run.end()
     if (seed % FULL_DISK_SEEDS === 0 && options.durationMs === undefined) await fillDisks(seed, options)
     return result
   } catch (error) {
     const failed = { ...run.size, timeline: run.timeline(options.timelineLines ?? 60) }
     throw new SeedFailure(seed, cluster.scheduler.nowMs, failed, error)
+  } finally {
+    run.end()
   }
 }
 
@@ -230,6 +237,7 @@ class SeedRun {
   /** The keys whose slots the operator moves most often. */
   readonly #movedKeys: string[] = []
   readonly #timelines: NodeTimelines
+  readonly #commits = new CommitWatch()
   #undecided = ''
   #wasMajorityChecked = false
 
@@ -246,6 +254,7 @@ class SeedRun {
     this.#plan = plan
     this.#cluster = cluster
     this.#nemesis = new Nemesis(cluster, plan.faults, cluster.random.fork('nemesis'))
+    interruptChains(this.#nemesis, this.#commits)
     this.#timelines = new NodeTimelines(cluster)
     this.#observe()
     this.#histories = Array.from(
@@ -285,6 +294,10 @@ class SeedRun {
     this.#checkHistories()
     this.#scripts?.checkReplies()
     return this.#result()
+  }
+
+  end(): void {
+    this.#commits.stop()
   }
 
   async #runAfterMajorityLoss(): Promise<void> {
@@ -584,6 +597,7 @@ class SeedRun {
       unknown: sum((history) => history.unknown),
       serials: this.#serials.reduce((total, client) => total + client.acknowledged, 0),
       rows: this.#collections?.answered ?? 0,
+      commits: { ...this.#commits.counts },
       wasMajorityChecked: this.#wasMajorityChecked,
       strikes: this.#nemesis.strikes,
       elections: [...checkers.values()].reduce((total, checker) => total + checker.elections, 0),

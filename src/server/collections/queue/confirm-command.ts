@@ -93,7 +93,7 @@ async function onRefused(
     sending.mayHaveApplied ||= Boolean(frame.keys?.tag) && (isChained || kind === 'reserved')
   // The command before a chained one is the usual cause of its refusal. That needs no pause and no lookup, and ends the chain.
   if (kind === 'conflict' && isChained) {
-    for (const queued of frames) queued.isStrict = true
+    for (const queued of frames) queued.isUnchained = true
     return queue.repeat(frames)
   }
   const { clock, random } = queue.sources

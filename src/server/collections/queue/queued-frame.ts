@@ -25,7 +25,9 @@ export class QueuedFrame {
   readonly reply: PromiseWithResolvers<FrameReply> = Promise.withResolvers()
   /** It runs in a round of its own, because it is large or slow, or has thrown an error. */
   isAlone: boolean
-  /** It runs on no rows that are in flight, and only after a ReadIndex round, because its last attempt may have read an old state. */
+  /** It runs on no rows that are in flight, because the failure of an earlier command has made it run again. */
+  isUnchained = false
+  /** It runs unchained, and only after a ReadIndex round, because its last attempt may have read an old state. */
   isStrict = false
   /** It has a command of its own. */
   isSeparate: boolean

@@ -1,0 +1,84 @@
+/**
+ * Counts what the commit queues of all simulated nodes do, so that a run can show which of their paths it has tested.
+ * It wraps methods of the product's classes without changing their results, so a process can have one watch at a time.
+ */
+
+import type { ByteString } from '../../src/base/bytes.ts'
+import type { GroupId } from '../../src/base/ids.ts'
+import { ShardStep } from '../../src/collections/shard/execute-shard.ts'
+import { isAccepted } from '../../src/collections/shard/guarded-write.ts'
+import { outcomeOfReply } from '../../src/kv/transactions/atomic-outcome.ts'
+import { CommitQueues } from '../../src/server/collections/queue/commit-queues.ts'
+import { ShardRouter } from '../../src/server/collections/shard-router.ts'
+
+export type CommitCounts = {
+  frames: number
+  /** The frames with several members. */
+  shared: number
+  /** The frames whose gateway did not lead their group. */
+  forwarded: number
+  /** The commands that followed one in flight, and those of them that the group refused. */
+  chained: number
+  refused: number
+}
+
+type Step = { readonly shard: ByteString; readonly args: readonly ByteString[] }
+
+export class CommitWatch {
+  readonly counts: CommitCounts = { frames: 0, shared: 0, forwarded: 0, chained: 0, refused: 0 }
+  /** Called when a queue has submitted a chained command to the group. */
+  onChained: (group: GroupId) => void = () => {}
+  readonly #restores: (() => void)[] = []
+
+  constructor() {
+    this.#observe(CommitQueues.prototype, 'submit', (queues, [{ members, shards }]) => {
+      this.counts.frames += 1
+      this.counts.shared += Number(members.length > 1)
+      this.counts.forwarded += Number(shards[0] !== undefined && queues.forwards(shards[0].shard))
+    })
+    this.#observe(ShardRouter.prototype, 'ask', (router, [shard, args], reply) =>
+      this.#onCommand(router, [{ shard, args }], () => reply.then(isAccepted)),
+    )
+    this.#observe(ShardRouter.prototype, 'send', (router, [, command], reply) =>
+      this.#onCommand(router, (command.kind === 'transaction' && command.atomic?.shards) || [], () =>
+        reply.then((sent) => sent.kind !== 'reply' || outcomeOfReply(sent.reply)?.kind !== 'shardRefused'),
+      ),
+    )
+  }
+
+  stop(): void {
+    for (const restore of this.#restores.splice(0)) restore()
+  }
+
+  #onCommand(router: ShardRouter, steps: readonly Step[], isApplied: () => Promise<boolean>): void {
+    const chained = steps.find(
+      ({ args }) => args[0] === ShardStep.guardedWrite && args[2]?.includes('"follows":'),
+    )
+    if (chained === undefined) return
+    this.counts.chained += 1
+    // The queue handles a command that fails without a reply, which is no refusal.
+    void Promise.allSettled([isApplied()]).then(([end]) => {
+      if (end.status === 'fulfilled' && !end.value) this.counts.refused += 1
+    })
+    const group = router.groupOf(chained.shard)
+    if (group !== null) this.onChained(group)
+  }
+
+  #observe<Name extends string, Owner extends Record<Name, (...args: never[]) => unknown>>(
+    prototype: Owner,
+    name: Name,
+    onCall: (owner: Owner, args: Parameters<Owner[Name]>, result: ReturnType<Owner[Name]>) => void,
+  ): void {
+    const original = prototype[name]
+    prototype[name] = function (this: Owner, ...args: Parameters<Owner[Name]>) {
+      const result = original.apply(this, args) as ReturnType<Owner[Name]>
+      onCall(this, args, result)
+      return result
+    } as Owner[Name]
+    this.#restores.push(() => (prototype[name] = original))
+  }
+}
+
+export function describeCommits({ frames, shared, forwarded, chained, refused }: CommitCounts): string {
+  return `${frames} frames (${shared} of several members, ${forwarded} forwarded), ${chained} chained commands (${refused} refused)`
+}
