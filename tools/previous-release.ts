@@ -7,6 +7,7 @@ import { execFileSync, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
+import type { connect } from '../src/index.ts'
 import { PROJECT_ROOT } from './source-files.ts'
 
 export type PreviousRelease = {
@@ -105,6 +106,12 @@ export function importFromRelease(release: PreviousRelease, path: string): Promi
 export function checkoutOf(nameOrPath: string): string {
   const release = PREVIOUS_RELEASES.find(({ name }) => name === nameOrPath)
   return release === undefined ? resolve(nameOrPath) : directoryOf(release)
+}
+
+/** The `connect()` of a release or checkout, as `checkoutOf` names it. A node serves only the library of its own release. */
+export async function connectOf(nameOrPath: string): Promise<typeof connect> {
+  const url = pathToFileURL(join(checkoutOf(nameOrPath), 'src/index.ts'))
+  return ((await import(url.href)) as { readonly connect: typeof connect }).connect
 }
 
 function directoryOf(release: PreviousRelease): string {

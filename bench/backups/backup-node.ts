@@ -5,10 +5,11 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { connect, type Database } from '../../src/index.ts'
+import type { Database } from '../../src/index.ts'
 import { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
 import { MAIN } from '../../test/support/cli-main.ts'
-import { checkoutOf } from '../../tools/previous-release.ts'
+import { checkoutOf, connectOf } from '../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
 
 const NODE_ID = 'bench'
 const ANY_PORTS = ['redis', 'http', 'peer', 'milvus'].map((name) => `--${name}-port=0`)
@@ -23,12 +24,14 @@ export const DATA_DIRECTORY: string = join(SCRATCH, 'data')
 export type S3Server = { readonly endpoint: string; readonly account: string; readonly secret: string }
 
 export class BackupNode {
+  readonly #checkout: string
   readonly #program: string
   readonly #environment: Readonly<Record<string, string>>
   readonly #process: NodeProcess
 
   /** `release` is a release such as 0.10.0, or the path of a checkout. Default: this checkout. */
   constructor({ endpoint, account, secret }: S3Server, release?: string) {
+    this.#checkout = release ?? PROJECT_ROOT
     this.#program = release === undefined ? MAIN : join(checkoutOf(release), 'src/cli/main.js')
     this.#environment = {
       AWS_ACCESS_KEY_ID: account,
@@ -63,6 +66,7 @@ export class BackupNode {
 
   async withDatabase(use: (db: Database) => Promise<void>): Promise<void> {
     const { host, port } = this.#process.redis
+    const connect = await connectOf(this.#checkout)
     const db = await connect(`holdfast://${host}:${port}`)
     try {
       await use(db)

@@ -11,11 +11,10 @@ import { once } from 'node:events'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { connect } from '../../src/connect.ts'
 import type { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
 import { type RealCluster, startCluster } from '../../test/faults/nemesis/real-cluster.ts'
 import { numberOption } from '../../tools/number-option.ts'
-import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
+import { checkoutOf, connectOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { cpuMicroseconds } from '../probes/process-usage.ts'
 import { summarize } from '../reports/rounds.ts'
@@ -63,7 +62,8 @@ async function compare(
   return `${(medianOf(0) / medianOf(1)).toFixed(2)}× (${medianOf(0).toFixed(0)} against ${medianOf(1).toFixed(0)} ${unit})`
 }
 
-async function createTables(url: string): Promise<void> {
+async function createTables(checkout: string, url: string): Promise<void> {
+  const connect = await connectOf(checkout)
   await using db = await connect(url)
   const counters = await db.tables.create('counters', { schema: { n: 'integer' } })
   await counters.insert([{ id: 1, n: 0 }])
@@ -78,9 +78,13 @@ async function createTables(url: string): Promise<void> {
     )
 }
 
-async function measure(cluster: RealCluster, children: readonly ChildProcess[]): Promise<Row[]> {
+async function measure(
+  checkout: string,
+  cluster: RealCluster,
+  children: readonly ChildProcess[],
+): Promise<Row[]> {
   const all = urlOf(cluster.nodes)
-  await createTables(all)
+  await createTables(checkout, all)
   await sleep(BALANCE_MS)
   const terms = async (): Promise<number> =>
     sum(
@@ -147,7 +151,7 @@ for (const name of [PROJECT_ROOT, ...(values.previous ? [LATEST_RELEASE.name] : 
   )
   for (const child of children) child.on('exit', (code) => assert(!code, 'a load process failed'))
   try {
-    printRows(await measure(cluster, children))
+    printRows(await measure(checkout, cluster, children))
   } finally {
     for (const child of children) child.kill()
     await cluster.destroy()

@@ -9,7 +9,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { entryPointOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
+import { connectOf, entryPointOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { describeRestart, diskMib, fillTable, KINDS, nodeOn, startAndRead } from './large-table.ts'
 
 const { values } = parseArgs({
@@ -32,7 +32,7 @@ try {
   await current.terminate()
   console.log(`${rows} ${kind}: ${diskMib(directory)} MiB on disk`)
   for (let round = 0; round < Number(values.rounds); round++) {
-    const before = await startAndRead(previous, kind, rows - 1)
+    const before = await startAndRead(previous, kind, rows - 1, await connectOf(LATEST_RELEASE.name))
     await previous.terminate()
     console.log(`${LATEST_RELEASE.name}: ${describeRestart(before)}`)
     const now = await startAndRead(current, kind, rows - 1)

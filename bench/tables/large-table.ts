@@ -55,8 +55,9 @@ export function nodeOn(
 export async function withDatabase<Result>(
   node: NodeProcess,
   use: (db: Database) => Promise<Result>,
+  connectTo: typeof connect = connect,
 ): Promise<Result> {
-  const db = await connect(`holdfast://127.0.0.1:${node.redis.port}`, { deadlineMs: DEADLINE_MS_MAX })
+  const db = await connectTo(`holdfast://127.0.0.1:${node.redis.port}`, { deadlineMs: DEADLINE_MS_MAX })
   try {
     return await use(db)
   } finally {
@@ -102,20 +103,30 @@ async function createFlat({ directory }: NodeProcess): Promise<void> {
 }
 
 /** Starts the node, and measures its process up to the first read of a row. */
-export async function startAndRead(node: NodeProcess, kind: Kind, number: number): Promise<Restart> {
+/** `connectTo` must be of the node's release. */
+export async function startAndRead(
+  node: NodeProcess,
+  kind: Kind,
+  number: number,
+  connectTo: typeof connect = connect,
+): Promise<Restart> {
   const beganMs = performance.now()
   await node.start()
-  return withDatabase(node, async (db) => {
-    const { id } = rowOf(kind, number)
-    assert.equal((await db.tables.get(kind).get([id]))[0]?.id, id)
-    return {
-      seconds: (performance.now() - beganMs) / 1_000,
-      servingSeconds: node.lastStartMs / 1_000,
-      cpuSeconds: cpuMicroseconds([node.pid]) / 1e6,
-      pageFaults: minorFaults(node.pid),
-      peakMib: peakMib(node.pid),
-    }
-  })
+  return withDatabase(
+    node,
+    async (db) => {
+      const { id } = rowOf(kind, number)
+      assert.equal((await db.tables.get(kind).get([id]))[0]?.id, id)
+      return {
+        seconds: (performance.now() - beganMs) / 1_000,
+        servingSeconds: node.lastStartMs / 1_000,
+        cpuSeconds: cpuMicroseconds([node.pid]) / 1e6,
+        pageFaults: minorFaults(node.pid),
+        peakMib: peakMib(node.pid),
+      }
+    },
+    connectTo,
+  )
 }
 
 export function describeRestart(one: Restart): string {

@@ -12,11 +12,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { createSimRandom } from '../../sim/world/random.ts'
-import { connect } from '../../src/connect.ts'
 import { product } from '../../src/env-node/vector-index/product-space.ts'
 import type { Database } from '../../src/index.ts'
 import { succeeded } from '../../test/integration/milvus-client.ts'
-import { checkoutOf } from '../../tools/previous-release.ts'
+import { checkoutOf, connectOf } from '../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { table } from '../reports/markdown.ts'
 import { BenchNode } from './bench-node.ts'
 import {
@@ -153,6 +153,7 @@ async function check(name: string): Promise<string[]> {
   const program = flags.release === undefined ? undefined : join(checkoutOf(flags.release), 'src/cli/main.js')
   const node = cleanup.adopt(new BenchNode(directory, undefined, program), (started) => started.stop())
   const address = await node.start()
+  const connect = await connectOf(flags.release ?? PROJECT_ROOT)
   const db = cleanup.use(await connect(`holdfast://${node.redisAddress}`))
   await load(db, address, chosen, rows)
   const line = [name, `${rows.length} × ${chosen.dimension}`, ...(await measure(db, rows, queries))]

@@ -9,8 +9,8 @@ import { cpSync, existsSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { parseArgs } from 'node:util'
-import { connect } from '../../src/connect.ts'
-import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
+import { checkoutOf, connectOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { cpuMicroseconds } from '../probes/process-usage.ts'
 import { short, spread, table } from '../reports/markdown.ts'
 import { summarize } from '../reports/rounds.ts'
@@ -65,6 +65,7 @@ async function buildOnce(data: DataSet): Promise<string> {
   const node = new BenchNode(`${directory}.partial`, undefined, EARLIER_PROGRAM)
   try {
     const address = await node.start()
+    const connect = await connectOf(flags.before)
     await using db = await connect(`holdfast://${node.redisAddress}`)
     await loadFilteredRows(db, data, 'L2')
     await untilIndexed(address, data.rows)
@@ -85,6 +86,7 @@ async function startSide(
   cpSync(await buildOnce(data), directory, { recursive: true })
   const node = cleanup.adopt(new BenchNode(directory, undefined, program), (started) => started.stop())
   const address = await node.start()
+  const connect = await connectOf(program === undefined ? PROJECT_ROOT : flags.before)
   const items = cleanup.use(await connect(`holdfast://${node.redisAddress}`)).tables.get('items')
   await untilIndexed(address, data.rows)
   const queries = readQueries(data)

@@ -21,8 +21,6 @@ type PackedField = readonly [
   type: DataType,
   elementType: DataType | null,
   isDynamic: boolean,
-  /** A node of release 0.11 repeats a renamed field under each former name. The library skips these, and maps the names itself. */
-  isFormerName?: true,
 ]
 export type PackedRows = {
   readonly fields: readonly PackedField[]
@@ -79,15 +77,13 @@ function encodeOutput({ count, columns }: Rows, { fields }: OutputFields): Uint8
 export function unpackRows(rows: ResultRows): Row[] {
   if (Array.isArray(rows)) return rows
   return objectsFromRows(decodeRows(rows.bytes), {
-    fields: rows.fields
-      .filter(([, , , , , isFormerName]) => !isFormerName)
-      .map(([id, name, type, elementType, isDynamic]) => ({
-        id,
-        name,
-        type,
-        elementType,
-        isDynamic,
-      })),
+    fields: rows.fields.map(([id, name, type, elementType, isDynamic]) => ({
+      id,
+      name,
+      type,
+      elementType,
+      isDynamic,
+    })),
     dynamicKeys: null,
     time: { zone: rows.zone },
   })

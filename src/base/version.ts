@@ -3,3 +3,11 @@ export const HOLDFAST_VERSION = '0.12.0'
 
 /** The Redis release that Holdfast is tested against and reports. Clients and scripts use it to detect features. */
 export const REDIS_VERSION = '7.2.11'
+
+/**
+ * The version of the calls that `connect()` and the CLI send (docs/internals/formats/library-calls.md). They use only nodes of the
+ * same version.
+ */
+export const CALL_VERSION = '2'
+/** The first release with that version. */
+export const CALL_RELEASE = '0.12'

@@ -39,7 +39,7 @@ for (const [kind, workingMemory, reply] of [
       for (const run of due) run()
       return client.take()
     }
-    await outputOfInterval(encodeRequest(['holdfast.call', '1', '0', 'ping', '', '', '250']))
+    await outputOfInterval(encodeRequest(['holdfast.call', '2', '0', 'ping', '', '', '250']))
     const request = encodeRequest(['set', 'key', 'v'.repeat(4 * CHUNK_BYTES)])
     for (let at = 0; at < 4 * CHUNK_BYTES; at += CHUNK_BYTES)
       assert.equal(await outputOfInterval(request.slice(at, at + CHUNK_BYTES)), HEARTBEAT)

@@ -12,7 +12,7 @@ const RELEASE_BY_HAND: readonly Stage[] = ['release']
 const NIGHTLY: readonly Stage[] = ['nightly']
 
 const TARBALL_TESTS = "'the API suite compiles|the quick start'"
-const LATEST_UPGRADE = `'^from ${LATEST_RELEASE.name}: a (rolling upgrade|node of the current)'`
+const LATEST_UPGRADE = `'^from ${LATEST_RELEASE.name}: a (rolling upgrade|node of)'`
 const UPGRADES = 'test/compatibility/upgrade'
 const NEMESIS = 'node test/faults/nemesis'
 const MEMORY = 'node test/faults/memory-limit'
@@ -66,7 +66,7 @@ const FOR_EVERY_CHANGE: readonly Suite[] = [
     load: 'exclusive',
     parts: [
       `node --test --test-concurrency=1 --test-name-pattern=${LATEST_UPGRADE} ${UPGRADES}/rolling-upgrade.test.ts ${UPGRADES}/released-library.test.ts`,
-      `node --test ${UPGRADES}/same-statements.test.ts ${UPGRADES}/same-digests.test.ts`,
+      `node --test ${UPGRADES}/same-statements.test.ts`,
     ],
   },
   {

@@ -2,10 +2,6 @@
 import type { ErrorFields } from '../holdfast-error.ts'
 import type { Retry } from '../operations/table.ts'
 
-/** The library refuses a cluster below this version, which is that of `OLDEST_NODE_RELEASE`. */
-export const OLDEST_CLUSTER_VERSION = 11
-export const OLDEST_NODE_RELEASE = '0.11'
-
 /** The maximum size of a call's encoded arguments, which is enough for the largest transaction. */
 export const CALL_BYTES_MAX = 160 * 1024 * 1024
 

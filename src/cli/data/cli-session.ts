@@ -2,10 +2,12 @@
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { storageError } from '../../base/errors/errors.ts'
 import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
 import type { RespReply } from '../../client/resp-parser.ts'
 import { openSocket } from '../../client/tls-socket.ts'
 import { callWords, decodeOutcome, encodeCall } from '../../library/remote/call-frames.ts'
+import { explainOtherRelease, isOtherVersion } from '../../library/remote/other-release.ts'
 import { authCommandOf, type NodeTarget, noAnswer, refusal } from '../ask-node.ts'
 
 export type CliSession = {
@@ -39,7 +41,16 @@ export async function openSession(
   const send: CliSession['send'] = (args) => connection.call<RespReply>(args).catch(explain)
   const call = async (operation: string, ...args: readonly unknown[]): Promise<unknown> => {
     const words = callWords(0, encodeCall(operation, utf8ToBytes(database), args))
-    const outcome = decodeOutcome(await send(words))
+    const reply = await connection.call<RespReply>(words).catch(async (error: unknown) => {
+      if (!isOtherVersion(error)) return explain(error)
+      const { message } = await explainOtherRelease(connection, 'the node').catch(explain)
+      connection.close()
+      throw storageError('notSupported', {
+        message: message.replace('this library', 'this command'),
+        hint: "Name an upgraded node, or use the holdfast command of the node's release.",
+      })
+    })
+    const outcome = decodeOutcome(reply)
     if (outcome[0] !== 'answered') throw new HoldfastError(outcome[1])
     return outcome[1]
   }

@@ -7,6 +7,7 @@ import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { CALL_BYTES_MAX, type Outcome } from '../../api/wire/protocol.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import { CALL_VERSION } from '../../base/version.ts'
 import { FailoverError } from '../../client/failover-error.ts'
 import type { RequestId } from '../../client/request-ids.ts'
 import { ReplyError } from '../../client/resp-connection.ts'
@@ -45,7 +46,7 @@ export function controlCall(operation: string, durationMs?: number): EncodedCall
 
 export function callWords(id: number, call: EncodedCall, requestId: RequestId | null = null): ByteString[] {
   const tag = requestId === null ? '' : requestId.words().slice(1).join(' ')
-  return ['holdfast.call', '1', String(id), call.operation, call.database, tag, ...call.chunks]
+  return ['holdfast.call', CALL_VERSION, String(id), call.operation, call.database, tag, ...call.chunks]
 }
 
 export function decodeOutcome(reply: RespReply): Outcome {

@@ -2,14 +2,16 @@
  * One node of a remote database. Calls share one connection, on which replies arrive in any order.
  *
  * Failure model: it never resends. A call rejects with `NotSentError` if it was not written to a socket, with a `ReplyError`
- * if the login was refused, and with any other error if the connection failed while the call was in progress.
+ * if the login was refused, with a `HoldfastError` if the cluster's only node is of another release, and with any other error
+ * if the connection failed while the call was in progress.
  */
 
-import { OLDEST_NODE_RELEASE, type Outcome } from '../../api/wire/protocol.ts'
+import { HoldfastError } from '../../api/holdfast-error.ts'
+import type { Outcome } from '../../api/wire/protocol.ts'
 import type { HealthReport } from '../../base/health-report.ts'
 import { InFlight } from '../../base/in-flight.ts'
 import type { FenceNotice } from '../../base/node-fence.ts'
-import { HOLDFAST_VERSION } from '../../base/version.ts'
+import { CALL_RELEASE, HOLDFAST_VERSION } from '../../base/version.ts'
 import {
   ConnectionWatch,
   SILENT_ATTEMPTS_MAX,
@@ -27,10 +29,11 @@ import { callWords, controlCall, decodeOutcome, type EncodedCall } from './call-
 import type { RemoteSettings } from './connect-options.ts'
 import { LoadWatch } from './load-watch.ts'
 import { LostNodes } from './lost-nodes.ts'
+import { explainOtherRelease, isOtherVersion, OtherReleaseError } from './other-release.ts'
 
 export const PING = callWords(0, controlCall('ping'))
 /** Matches an error reply during connection setup which means that the client should try another node. */
-const CANNOT_SERVE = /^ERR (unknown command|this node supports only)/
+const CANNOT_SERVE = /^ERR unknown command/
 
 const DECLARED_LOST = 'the node was declared lost in a recovery from quorum loss'
 
@@ -177,20 +180,6 @@ export class RemoteHost implements Endpoint {
     if (verdict !== 'answered') throw new NotSentError(`${this.name}: ${result.message}`)
   }
 
-  /** Asks for the node's release. Null if the user may not run INFO. */
-  async release(): Promise<string | null> {
-    const connection = await this.open()
-    try {
-      const info = await connection.call(['info', 'server'])
-      return /^holdfast_version:(\S+)/m.exec(typeof info === 'string' ? info : '')?.[1] ?? null
-    } catch (error) {
-      if (error instanceof ReplyError) return null
-      throw error
-    } finally {
-      connection.close()
-    }
-  }
-
   close(): void {
     this.#isClosed = true
     for (const [connection, { watched }] of this.#connections) {
@@ -216,16 +205,20 @@ export class RemoteHost implements Endpoint {
     const state = this.#connections.get(connection) as OpenConnection
     const askHeartbeats = callWords(0, controlCall('ping', this.#watch.heartbeatMs))
     connection.setTimeout(policy.attemptTimeoutMs * SILENT_ATTEMPTS_MAX)
-    const replies = await Promise.all([...setup, askHeartbeats].map((words) => connection.call(words)))
+    const sent = [...setup, askHeartbeats].map((words) => connection.call(words))
+    const replies = await Promise.all(sent).catch(async (error: unknown) => {
+      throw isOtherVersion(error) ? await explainOtherRelease(connection, this.name) : error
+    })
     connection.setTimeout(0)
     state.node = this.#lostNodes.learnFrom(replies.at(-1) ?? null)
     if (this.#lostNodes.includes(state.node)) throw new Error(DECLARED_LOST)
   }
 
   #explain(cause: Error): Error {
+    if (cause instanceof HoldfastError || cause instanceof OtherReleaseError) return cause
     if (cause instanceof ReplyError && CANNOT_SERVE.test(cause.message))
       return new NotSentError(
-        `${this.name} is not a Holdfast node of release ${OLDEST_NODE_RELEASE} or later, which this library (${HOLDFAST_VERSION}) requires`,
+        `${this.name} is not a Holdfast node of release ${CALL_RELEASE}, which this library (${HOLDFAST_VERSION}) requires`,
         {
           cause,
         },

@@ -1,11 +1,11 @@
 /** HOLDFAST.CALL carries the operations of the library's `connect()` (docs/internals/formats/library-calls.md). */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
+import { CALL_VERSION } from '../../base/version.ts'
 import type { DedupTag } from '../../kv/command.ts'
 import { type ErrorReply, error } from '../../kv/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 import { parseTag } from './holdfast-once.ts'
 
-const VERSION = '1'
 const HEADER_WORDS = 6
 
 export const HOLDFAST_CALL: RedisCommandSpec = {
@@ -23,6 +23,8 @@ export const HOLDFAST_CALL: RedisCommandSpec = {
 
 export type ParsedCall = {
   readonly kind: 'call'
+  /** The sender is `connect()` or the CLI of an earlier release, whose calls this node does not serve. */
+  readonly isOutdated: boolean
   /** The call ID. If it is 0, the reply is sent in request order; otherwise it is sent as soon as the call ends. */
   readonly id: number
   readonly operation: string
@@ -32,7 +34,7 @@ export type ParsedCall = {
   readonly chunks: readonly ByteString[]
 }
 
-const BAD_VERSION = error(`ERR this node supports only version ${VERSION} of HOLDFAST.CALL`)
+const BAD_VERSION = error(`ERR this node supports only version ${CALL_VERSION} of HOLDFAST.CALL`)
 const BAD_ID = error('ERR the call ID must be a non-negative integer')
 const BAD_REQUEST_ID = error('ERR the request ID must be empty, or have four parts')
 
@@ -46,12 +48,22 @@ export function parseDurationMs(text: ByteString | undefined): number {
 /** HOLDFAST.CALL version id operation database request-id [chunk ...] */
 export function parseCall(words: readonly ByteString[]): ParsedCall | ErrorReply {
   const [, version, id = '', operation = '', database = '', tag = ''] = words
-  if (version !== VERSION) return BAD_VERSION
+  if (version !== CALL_VERSION && version !== '1') return BAD_VERSION
   if (!/^(0|[1-9]\d{0,14})$/.test(id)) return BAD_ID
   const parts = tag === '' ? null : tag.split(' ', 5)
   if (parts !== null && parts.length !== 4) return BAD_REQUEST_ID
   const requestId = parts === null ? null : parseTag(parts)
   if (requestId !== null && 'kind' in requestId) return requestId
   const chunks = words.slice(HEADER_WORDS)
-  return { kind: 'call', id: Number(id), operation, database: bytesToUtf8(database), requestId, chunks }
+  // `holdfast/client` sends these two messages with version 1, so that it works with the nodes of every release.
+  const isOutdated = version === '1' && operation !== 'report' && (operation !== 'ping' || id === '0')
+  return {
+    kind: 'call',
+    isOutdated,
+    id: Number(id),
+    operation,
+    database: bytesToUtf8(database),
+    requestId,
+    chunks,
+  }
 }

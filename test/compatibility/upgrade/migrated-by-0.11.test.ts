@@ -1,5 +1,8 @@
 /** Follows each upgrade step of migrations and rebuilds, on databases that release 0.11.0 has migrated or left halfway. */
 import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { after, describe, test } from 'node:test'
 import { compileFunction } from 'node:vm'
 import * as current from '../../../src/index.ts'
@@ -20,20 +23,26 @@ async function fill({ tables }: current.Database, name: string): Promise<void> {
   )
 }
 
-// Only the library reads and writes the journal, so the two releases can share a node.
-const node = await current.open({ dataDir: ':memory:', listen: { redis: 0 }, onLog: () => {} })
-const oldHandle = await previous.connect(`holdfast://127.0.0.1:${node.endpoints.redis?.port}`, {
-  onLog: () => {},
-})
-after(() => oldHandle.close().then(() => node.close()))
+// The releases open one directory in turn. The hold keeps it readable for 0.11.0.
+const sharedDir = mkdtempSync(join(tmpdir(), 'holdfast-migrated-'))
+after(() => rmSync(sharedDir, { recursive: true }))
 type Work = (db: current.Database) => Promise<unknown>
-const RELEASES = { old: (work: Work) => work(oldHandle), next: (work: Work) => work(node) }
+const runOn =
+  ({ open }: typeof current) =>
+  async (work: Work): Promise<void> => {
+    await using db = await open({
+      dataDir: sharedDir,
+      settings: { 'hold-cluster-version': 11 },
+      onLog: () => {},
+    })
+    await work(db)
+  }
+const RELEASES = { old: runOn(previous), next: runOn(current) }
 
 /** Starts a database without steps, whose table `items` has 40 rows with the price 4. */
 async function setUp(): Promise<typeof RELEASES> {
-  for (const name of ['items', 'holdfast_migrations']) await node.tables.drop(name)
-  await node.keys.delete('runs')
-  await fill(oldHandle, 'items')
+  rmSync(sharedDir, { recursive: true })
+  await RELEASES.old((db) => fill(db, 'items'))
   return RELEASES
 }
 

@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { CLUSTER_VERSION_MAX as NEWEST } from '../../../src/base/format-versions.ts'
+import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
 import { connect } from '../../../src/index.ts'
 import { importFromRelease, LATEST_RELEASE as PREVIOUS } from '../../../tools/previous-release.ts'
 import { withClients } from '../fixtures/clients.ts'
-import { LibraryLoad } from './library-load.ts'
+import { LibraryLoads, urlOf } from './library-load.ts'
 import { createNodes, type Release, type UpgradeNode, until } from './upgrade-cluster.ts'
 import { createCollection, UpgradeLoad } from './upgrade-load.ts'
 
@@ -38,7 +39,8 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
   )
   await withClients(n1.directory, (_redis, milvus) => createCollection(milvus))
   const loads = nodes.map((node) => new UpgradeLoad(node))
-  const all = [...loads, ...(await startLibraryLoads(nodes))]
+  const applications = new LibraryLoads(nodes)
+  const all = [...loads, applications]
   const stop = (): Promise<unknown> => Promise.all(all.map((load) => load.stop()))
   const progress = (): Promise<unknown> => Promise.all(all.map((load) => load.progress()))
   t.after(stop)
@@ -48,8 +50,9 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
     spare,
     join,
     restart: async (node, signal, release, ...flags) => {
-      await node.stop(signal)
-      await node.start(release, ...flags)
+      await applications.move(node, release, () =>
+        node.stop(signal).then(() => node.start(release, ...flags)),
+      )
       await progress()
     },
     finish: async () => {
@@ -57,6 +60,10 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
         await until('the version rises', async () => (await node.version()) === NEWEST)
       await progress()
       await stop()
+      await applications.verify()
+      t.diagnostic(
+        `no library call failed; the longest round took ${Math.round(applications.longestRoundMs)} ms`,
+      )
       for (const node of nodes) {
         for (const load of loads)
           await withClients(node.directory, (redis, milvus) => load.verify(redis, milvus))
@@ -73,15 +80,9 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
   }
 }
 
-/** Each release's client runs on the whole cluster, and on the one node that runs the other release for longest. */
-async function startLibraryLoads(nodes: LoadedCluster['nodes']): Promise<readonly LibraryLoad[]> {
-  const released = (await importFromRelease(PREVIOUS, 'src/index.ts')) as { connect: typeof connect }
-  return [
-    new LibraryLoad(released.connect, 'previous_on_all', nodes),
-    new LibraryLoad(released.connect, 'previous_on_first', [nodes[0]]),
-    new LibraryLoad(connect, 'current_on_all', nodes),
-    new LibraryLoad(connect, 'current_on_last', [nodes[2]]),
-  ]
+/** In a cluster, a library tries until its deadline, because the address could also lead to a node of its own release. */
+function assertRefused(connectTo: typeof connect, node: UpgradeNode, message: RegExp): Promise<void> {
+  return assert.rejects(connectTo(urlOf([node]), { deadlineMs: 3_000 }), { message })
 }
 
 function untilBlockedBy(node: UpgradeNode, reason: string): Promise<void> {
@@ -92,7 +93,18 @@ async function upgradeInTurn(t: TestContext): Promise<void> {
   const { clusterVersion } = PREVIOUS
   const cluster = await startLoadedCluster(t)
   const [n1, n2, n3] = cluster.nodes
+  await assertRefused(
+    connect,
+    n1,
+    new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${PREVIOUS.name}`),
+  )
   await cluster.restart(n1, 'SIGTERM', 'current', `--snapshot-store=${n1.directory}-snapshots`)
+  const released = (await importFromRelease(PREVIOUS, 'src/index.ts')) as { connect: typeof connect }
+  await assertRefused(
+    released.connect,
+    n1,
+    new RegExp(`runs release ${HOLDFAST_VERSION}, and the library or CLI is older`),
+  )
   await n1.cli('cluster', 'move', '0-2000', '2', '--wait')
   await until(
     'slots move in the mixed cluster',

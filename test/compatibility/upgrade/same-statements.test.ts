@@ -23,14 +23,14 @@ const SCHEMA_CHANGE_INTERVAL = 45
 
 const released = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof current
 
-/** The clients of this build's node and of the released node. Each step draws a pair. */
+/** The clients of this build's node and of the released node. Each step draws a pair. A node serves only its own library. */
 const CLIENT_PAIRS = [
   ['open()', 'open()'],
   ['open()', 'open()'],
-  ['current connect()', 'released connect()'],
-  ['current connect()', 'released connect()'],
-  ['released connect()', 'released connect()'],
-  ['released connect()', 'current connect()'],
+  ['connect()', 'connect()'],
+  ['connect()', 'connect()'],
+  ['connect()', 'open()'],
+  ['open()', 'connect()'],
 ] as const
 type Clients = Readonly<Record<(typeof CLIENT_PAIRS)[number][number], current.Database>>
 type Side = { readonly runner: StatementRunner; readonly clients: Clients }
@@ -46,11 +46,7 @@ async function startSide(
   } as const
   const db = stack.use(await library.open({ dataDir, listen: { redis: 0, milvus: 0 }, ...options }))
   const url = `holdfast://127.0.0.1:${db.endpoints.redis?.port}`
-  const clients = {
-    'open()': db,
-    'current connect()': stack.use(await current.connect(url, options)),
-    'released connect()': stack.use(await released.connect(url, options)),
-  }
+  const clients = { 'open()': db, 'connect()': stack.use(await library.connect(url, options)) }
   await createTables(db)
   return { runner: new StatementRunner(), clients }
 }

@@ -1,4 +1,4 @@
-/** Two releases on one directory with `shared: true`. */
+/** Two releases on one directory with `shared: true`. The owner serves only the processes of its own release. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { type TestContext, test } from 'node:test'
 import { CLUSTER_VERSION_MAX } from '../../../src/base/format-versions.ts'
+import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
 import { open } from '../../../src/index.ts'
 import {
   checkoutOf,
@@ -20,7 +21,7 @@ import { until } from './upgrade-cluster.ts'
 const PROGRAM = `
   const { open } = await import(process.argv[1] + '/src/index.ts')
   const db = await open({ dataDir: process.argv[2], shared: true, onLog() {} })
-  for await (const _ of process.stdin) console.log(String(await db.keys.command('INCR', 'n')))
+  for await (const _ of process.stdin) console.log(await db.keys.command('INCR', 'n').then(String, (error) => error.message))
   await db.close()`
 
 async function startReleased(t: TestContext, { name }: PreviousRelease, dataDir: string) {
@@ -59,7 +60,10 @@ for (const first of ['newer', 'older'])
     await owner.close()
     await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
     older.child.kill('SIGCONT')
-    assert.equal(await older.increment(), '3')
+    assert.match(
+      await older.increment(),
+      new RegExp(`runs release ${HOLDFAST_VERSION}, and the library or CLI is older`),
+    )
     assert.equal(await versionOf(t, dataDir), release.clusterVersion)
     if (first === 'older') {
       await older.close()
@@ -67,23 +71,25 @@ for (const first of ['newer', 'older'])
       return
     }
     await db.close()
-    assert.equal(await older.increment(), '4')
+    assert.equal(await older.increment(), '3')
     await older.close()
     await using alone = await open({ dataDir, shared: true })
-    assert.equal(await alone.keys.get('n'), '4')
+    assert.equal(await alone.keys.get('n'), '3')
     assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
   })
 
-test(`from ${release.name}: an older owner serves concurrent reads`, async (t) => {
+test(`from ${release.name}: open() fails while an older process owns the directory, and succeeds after it has exited`, async (t) => {
   const dataDir = await temporaryDirectory(t)
   const owner = await startReleased(t, release, dataDir)
-  await using db = await open({ dataDir, shared: true, onLog: () => {} })
-  const table = await db.tables.create('rows', { schema: { text: 'string' } })
-  const rows = [{ id: 1, text: 'a' }]
-  await table.insert(rows)
-  assert.deepEqual(await Promise.all([table.get([1]), table.count()]), [rows, 1])
-  await db.close()
+  const options = { dataDir, shared: true, onLog: () => {} }
+  await assert.rejects(open(options), {
+    code: 'clusterVersionTooLow',
+    message: new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${release.name}`),
+  })
+  assert.equal(await owner.increment(), '2')
   await owner.close()
+  await using db = await open(options)
+  assert.equal(await db.keys.get('n'), '2')
 })
 
 test('below version 11, open() fails while a process of an older release shares the directory', async (t) => {

@@ -13,6 +13,8 @@ import { create, run, until } from './namespace.ts'
 export const IMAGE = `localhost/holdfast:${HOLDFAST_VERSION}`
 const COMMAND = ['application', '--', 'node', join(import.meta.dirname, 'application.ts')]
 
+const wordsOf = (release?: string): string[] => (release === undefined ? [] : [release])
+
 export async function createApplicationPod(): Promise<void> {
   const container = {
     name: 'application',
@@ -36,10 +38,15 @@ export async function createApplicationPod(): Promise<void> {
 
 /**
  * Runs `action` while every client writes, waits until each has continued, and verifies all writes so far. Reports each
- * client's longest pause, and resolves with the errors of their calls.
+ * client's longest pause, and resolves with the errors of their calls. `before` and `after` name the nodes' release, if it
+ * is an earlier one.
  */
-export async function underLoad(t: TestContext, action: () => Promise<unknown>): Promise<string[]> {
-  const child = spawn('kubectl', ['exec', '--stdin', ...COMMAND, 'write', 'holdfast'])
+export async function underLoad(
+  t: TestContext,
+  action: () => Promise<unknown>,
+  { before, after }: Partial<Record<'before' | 'after', string>> = {},
+): Promise<string[]> {
+  const child = spawn('kubectl', ['exec', '--stdin', ...COMMAND, 'write', 'holdfast', ...wordsOf(before)])
   const closed = once(child, 'close')
   let report: Report = {}
   let log = ''
@@ -47,12 +54,12 @@ export async function underLoad(t: TestContext, action: () => Promise<unknown>):
   createInterface(child.stdout).on('line', (line) => {
     if (line.startsWith('{')) report = JSON.parse(line)
   })
-  const advance = (before: Report): Promise<void> =>
+  const advance = (last: Report): Promise<void> =>
     until(() => {
       assert.equal(child.exitCode, null, log)
       return (
-        report !== before &&
-        Object.entries(report).every(([name, { calls }]) => calls > (before[name]?.calls ?? 0) + 5)
+        report !== last &&
+        Object.entries(report).every(([name, { calls }]) => calls > (last[name]?.calls ?? 0) + 5)
       )
     })
   try {
@@ -70,10 +77,10 @@ export async function underLoad(t: TestContext, action: () => Promise<unknown>):
         `${name}: ${calls} calls, longest pause ${(longestPauseMs / 1_000).toFixed(1)} s, ${errors.length} errors ${errors[0] ?? ''}`,
       )
   }
-  await verifyWrites(t)
+  await verifyWrites(t, 'holdfast', after)
   return Object.values(report).flatMap(({ errors }) => errors)
 }
 
-export async function verifyWrites(t: TestContext, service = 'holdfast'): Promise<void> {
-  t.diagnostic((await run('kubectl', 'exec', ...COMMAND, 'verify', service)).trim())
+export async function verifyWrites(t: TestContext, service = 'holdfast', release?: string): Promise<void> {
+  t.diagnostic((await run('kubectl', 'exec', ...COMMAND, 'verify', service, ...wordsOf(release))).trim())
 }

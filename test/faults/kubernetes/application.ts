@@ -12,7 +12,8 @@ import { createRequire } from 'node:module'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
-import { connect } from '../../../src/connect.ts'
+import { connectOf } from '../../../tools/previous-release.ts'
+import { PROJECT_ROOT } from '../../../tools/source-files.ts'
 import { runRecipe } from '../../support/failover-recipes.ts'
 
 export type Report = Record<string, { calls: number; longestPauseMs: number; errors: string[] }>
@@ -23,10 +24,12 @@ type BullMq = { queue: EventEmitter & { add(...words: unknown[]): Promise<unknow
 
 const JOURNAL = '/tmp/journal'
 const PAUSE_MS = 200
-const [, , action, host] = process.argv
+/** `release` is that of the nodes when the program starts, if it is an earlier one. */
+const [, , action, host, release] = process.argv
 const password = process.env['PASSWORD']
 const port = 6379
 const nodes = [0, 1, 2].map((ordinal) => ({ host: `${host}-data-${ordinal}.${host}-peers`, port }))
+const connect = await connectOf(release ?? PROJECT_ROOT)
 const db = await connect(`holdfast://:${password}@${nodes.map((node) => `${node.host}:${port}`).join()}`)
 
 async function createCalls(): Promise<Record<string, Call>> {
@@ -47,9 +50,13 @@ async function createCalls(): Promise<Record<string, Call>> {
   // These clients reconnect by themselves. The report has the errors that reach a caller.
   for (const [name, client] of Object.entries<EventEmitter>({ redis, blocking, sentinel, queue, worker }))
     client.on('error', (error) => console.error(`${name}: ${String(error)}`))
-  return {
+  const library: Record<string, Call> = {
     'connect(), keys': (key) => db.keys.set(key, '1').then(() => ({ key })),
     'connect(), rows': (row) => rows.insert([{ id: row, vector: [1, 2] }]).then(() => ({ row })),
+  }
+  return {
+    // An earlier library cannot follow the nodes to this release (test/compatibility/upgrade/library-load.ts).
+    ...(release === undefined && library),
     'ioredis, Sentinel': (key) => sentinel.set(key, '1').then(() => ({ key })),
     ioredis: (key) => redis.set(key, '1').then(() => ({ key })),
     'ioredis, BLPOP': () => blocking.blpop('empty', 0.5).then(() => null),

@@ -6,7 +6,7 @@ import type { TestContext } from 'node:test'
 import { CLUSTER_VERSION_MAX } from '../../../src/base/format-versions.ts'
 import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
-import { LATEST_RELEASE as PREVIOUS } from '../../../tools/previous-release.ts'
+import { checkoutOf, LATEST_RELEASE as PREVIOUS } from '../../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../../tools/source-files.ts'
 import { createApplicationPod, IMAGE, underLoad, verifyWrites } from './application-pod.ts'
 import {
@@ -65,28 +65,38 @@ async function install(): Promise<void> {
   await follow('helm install holdfast')
   await assertVersions(PREVIOUS.name, PREVIOUS.clusterVersion)
   assert.doesNotMatch(await doctor(data(0)), /CRITICAL/)
+  // The pod mounts the checkout read-only, so it cannot install the previous library.
+  checkoutOf(PREVIOUS.name)
   await createApplicationPod()
   cpSync(join(PROJECT_ROOT, 'deploy/helm'), 'deploy/helm', { recursive: true })
 }
 
 async function rollBack(t: TestContext): Promise<void> {
-  const errors = await underLoad(t, async () => {
-    assert.match(await follow('hold-cluster-version'), /has a hold/)
-    await assertVersions(HOLDFAST_VERSION, PREVIOUS.clusterVersion)
-    await follow('helm rollback')
-    await assertVersions(PREVIOUS.name, PREVIOUS.clusterVersion)
-  })
+  const errors = await underLoad(
+    t,
+    async () => {
+      assert.match(await follow('hold-cluster-version'), /has a hold/)
+      await assertVersions(HOLDFAST_VERSION, PREVIOUS.clusterVersion)
+      await follow('helm rollback')
+      await assertVersions(PREVIOUS.name, PREVIOUS.clusterVersion)
+    },
+    { before: PREVIOUS.name, after: PREVIOUS.name },
+  )
   assert.deepEqual(errors, [])
 }
 
 async function upgrade(t: TestContext): Promise<void> {
-  const errors = await underLoad(t, async () => {
-    assert.match(await follow('hold-cluster-version'), /has a hold/)
-    await assertVersions(HOLDFAST_VERSION, PREVIOUS.clusterVersion)
-    await follow('--history-max')
-    for (const pod of DATA)
-      await until(async () => (await statusOf(pod)).upgrade?.clusterVersion === CLUSTER_VERSION_MAX)
-  })
+  const errors = await underLoad(
+    t,
+    async () => {
+      assert.match(await follow('hold-cluster-version'), /has a hold/)
+      await assertVersions(HOLDFAST_VERSION, PREVIOUS.clusterVersion)
+      await follow('--history-max')
+      for (const pod of DATA)
+        await until(async () => (await statusOf(pod)).upgrade?.clusterVersion === CLUSTER_VERSION_MAX)
+    },
+    { before: PREVIOUS.name },
+  )
   assert.deepEqual(errors, [])
 }
 
