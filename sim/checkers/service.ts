@@ -11,8 +11,18 @@ import { createSimClock } from '../world/clock.ts'
 const RETRY_MS = 50
 /** The timeout for connecting to a partitioned host, or for a request that it never answers. */
 const TIMEOUT_MS = 2_000
+/**
+ * The number of syncs that a write may wait for. Entries with scripts are not pipelined, so a write waits for a quorum round of
+ * up to three syncs per batch ahead of it (docs/internals/design/scripts.md), and the workloads queue up to about ten batches.
+ */
+const QUEUED_SYNCS_MAX = 30
 
-export type ServedKeys = { readonly histories: readonly KeyHistory[]; readonly keyName: KeyName }
+export type ServedKeys = {
+  readonly histories: readonly KeyHistory[]
+  readonly keyName: KeyName
+  /** The extra fsync latency of each node. The slowest extends the timeout of a request, but not the caller's deadline. */
+  readonly syncLatencyMs: readonly number[]
+}
 
 /**
  * Resolves once any of the nodes serves requests. One suffices, because during a partition some members of a majority may be
@@ -51,6 +61,7 @@ async function serveBy(
   isEnough: () => boolean,
 ): Promise<void> {
   const name = `${occasion}-${node.host}`
+  const timeoutMs = TIMEOUT_MS + QUEUED_SYNCS_MAX * Math.max(0, ...keys.syncLatencyMs)
   const clock = createSimClock(cluster.scheduler)
   const client = new RedisClient(cluster.network.attach(name, clock))
   const pause = (): Promise<void> => new Promise((resolve) => clock.setTimer(RETRY_MS, resolve))
@@ -62,7 +73,7 @@ async function serveBy(
         await pause()
         continue
       }
-      const timer = clock.setTimer(TIMEOUT_MS, () => client.close())
+      const timer = clock.setTimer(timeoutMs, () => client.close())
       const written = await client.call('SET', `${occasion}:${node.host}:${group}`, 'x')
       const invocation = history.invoke(name, { kind: 'get', keys: numbers })
       const reply = await client.call('MGET', ...names)

@@ -260,9 +260,9 @@ class SeedRun {
   }
 
   get #keys(): ServedKeys {
-    const { dataGroups, placementPauseMs } = this.#plan
+    const { dataGroups, placementPauseMs, syncLatencyMs } = this.#plan
     const hasOneGroup = dataGroups === 1 && placementPauseMs === null
-    return { histories: this.#histories, keyName: hasOneGroup ? scatteredName : taggedName }
+    return { histories: this.#histories, keyName: hasOneGroup ? scatteredName : taggedName, syncLatencyMs }
   }
 
   async run(): Promise<SeedResult> {
