@@ -19,7 +19,7 @@ import { comparable, differingOptions, type NodeOptions } from './open-options.t
 import type { SharedTransport } from './shared/shared-transport.ts'
 import { releaseThread, takeThread } from './spare-thread.ts'
 import { createTemporaryDirectory, removeAbandonedDirectories } from './temporary-directory.ts'
-import { CLOSED, type Transport } from './transport.ts'
+import { CLOSED, type NodeTransport } from './transport.ts'
 
 const TEMPORARY = ':memory:'
 /** The standalone server of Next.js changes to this directory, so a relative `dataDir` lies inside the build output. */
@@ -157,8 +157,8 @@ function stop(node: OpenNode, keepsThread = false): Promise<void> {
 }
 
 /** Returns a transport for one handle on the node. Closing it stops the node only if no other handle is open. */
-function attach(node: OpenNode, handle: Handle): Transport {
-  const transport: Transport = node.transport
+function attach(node: OpenNode, handle: Handle): NodeTransport {
+  const transport: NodeTransport = node.transport
   node.handles.push(handle)
   let pending = 0
   let onIdle = (): void => {}

@@ -21,12 +21,12 @@ import { onAbort, takeDropSignal, takeSignal } from './abortable.ts'
 import { admitCopy, limitCopies } from './copy-admission.ts'
 import type { FromWorker, ToWorker } from './messages.ts'
 import { MessageSender, receiveMessages } from './thread-channel.ts'
-import { CLOSED, type SubscriptionRequest, type Transport } from './transport.ts'
+import { CLOSED, type NodeTransport, type SubscriptionRequest } from './transport.ts'
 import type { ThreadOperations as Operations } from './worker/node-worker.ts'
 
 const PRELOAD = /(^|[\s"])(-r|--require|--import|--(experimental[-_])?loader)\b/
 
-export class NodeThread implements Transport {
+export class NodeThread implements NodeTransport {
   readonly env: ClientEnv = SYSTEM_ENV
   readonly #worker: Worker
   readonly #sender: MessageSender<ToWorker>

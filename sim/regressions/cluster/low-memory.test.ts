@@ -3,8 +3,8 @@ import { test } from 'node:test'
 import type { HoldfastError } from '../../../src/api/holdfast-error.ts'
 import { MEMORY_COSTS } from '../../../src/base/memory-lease.ts'
 import type { Row, RowKey } from '../../../src/index.ts'
-import { CommitPlan } from '../../../src/server/collections/commits/commit-plan.ts'
 import { OutboxRelay } from '../../../src/server/collections/outbox/outbox-relay.ts'
+import { CommitQueues } from '../../../src/server/collections/queue/commit-queues.ts'
 import type { WorkingMemory } from '../../../src/server/space/working-memory.ts'
 import { startScenario, startScenarioOn } from '../../cluster/scenario.ts'
 import { leaderOf } from '../../cluster/scenario-client.ts'
@@ -331,10 +331,10 @@ test('the reads of a retried commit with outbox jobs do not wait for the lease o
   runConnected(
     { seed: 'nested lease', nodes: 2, node: { memory: memoryOf(2_048, () => 1_000) } },
     async ({ cluster, connect }) => {
-      const [db, rival] = [await connect('n1'), await connect('n2')]
+      const db = await connect('n1')
       const schema = { tenant: 'string', text: 'string', n: 'integer' } as const
       const rows = await db.tables.create('rows', { schema, shardBy: 'tenant' })
-      await rows.insert(Array.from({ length: 20 }, (_, id) => ({ id, tenant: 'a', text: '', n: 0 })))
+      await rows.insert(Array.from({ length: 2 }, (_, id) => ({ id, tenant: 'a', text: '', n: 0 })))
       const leases = cluster.nodes[0]?.running?.collections.workingMemory as WorkingMemory
       const waitsMs: number[] = []
       /** Takes a lease like that of a read of large values, which fits only without the commit's. */
@@ -363,20 +363,17 @@ test('the reads of a retried commit with outbox jobs do not wait for the lease o
         t.mock.method(target, name, method, { times })
       }
       const where = { tenant: 'a' }
-      extend(
-        CommitPlan.prototype,
-        'runAll',
-        () => rival.tables.get('rows').updateMany({ where }, { n: 1 }),
-        1,
-      )
+      // The gateway plans the commit again, as it does after a change of leader.
+      t.mock.method(CommitQueues.prototype, 'submit', async () => ({ kind: 'outdated' }), { times: 1 })
       extend(OutboxRelay.prototype, 'check', readLargeValues)
       extend(OutboxRelay.prototype, 'deliver', readLargeValues, 1)
+      // Only a large commit has a lease of its own.
       const { ok } = await db
         .atomic()
-        .updateManyRows(rows, { where }, { text: 'x'.repeat(20_000) })
+        .updateManyRows(rows, { where }, { text: 'x'.repeat(600_000) })
         .enqueue('q', 1)
         .commit()
       assert(ok)
-      assert.deepEqual(waitsMs, [0, 0], 'the second check and the delivery')
+      assert.deepEqual(waitsMs, [0, 0, 0], 'both checks and the delivery')
     },
   ))

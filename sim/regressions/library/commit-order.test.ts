@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createExecutor } from '../../../src/api/operations/executor.ts'
-import type { Operations } from '../../../src/api/operations/table.ts'
+import type { NodeOperations } from '../../../src/api/operations/table.ts'
 import { sendInFrames } from '../../../src/library/commits/frames.ts'
-import type { Transport } from '../../../src/library/transport.ts'
+import type { NodeTransport } from '../../../src/library/transport.ts'
 import type { RunningNode } from '../../../src/server/node-options.ts'
 import { runConnected } from './connect-scenario.ts'
 
@@ -104,13 +104,13 @@ test('batching does not reorder a row write and a commit of the same row', () =>
     })
     // As in the thread of open(), each call starts after the microtasks of the previous one.
     let turn = Promise.resolve()
-    const call = (operation: keyof Operations, ...args: unknown[]): Promise<unknown> => {
+    const call = (operation: keyof NodeOperations, ...args: unknown[]): Promise<unknown> => {
       turn = turn.then(() => new Promise((resolve) => process.nextTick(resolve)))
       return turn.then(() =>
         execute(operation, args, { database: 'default', requestId: null, signal: undefined }),
       )
     }
-    const transport = sendInFrames({ call } as Transport)
+    const transport = sendInFrames({ call } as NodeTransport)
     const row = { id: 1, vector: [1, 1], version: 1 }
     await Promise.all([
       transport.call('change', ['Upsert', 'rows', [row]]),

@@ -8,7 +8,7 @@ import { SCAN_POSITION_END } from '../../kv/record-keys.ts'
 import { mayOpenDashboard } from '../../server/http/dashboard-login.ts'
 import { invalidArgument } from '../arguments.ts'
 import { readFittingPage } from '../fitting-page.ts'
-import type { CallOperation } from '../operations/table.ts'
+import type { CallNode } from '../operations/table.ts'
 import { shorten, showCell, showEntryInPage, showJson } from './display.ts'
 import type { KeyInfo } from './list-keys.ts'
 import type { RowTable } from './read-rows.ts'
@@ -17,7 +17,7 @@ import { referenceOf } from './row-references.ts'
 import type { SearchResult } from './search-rows.ts'
 
 type PageRequest = {
-  readonly call: CallOperation
+  readonly call: CallNode
   readonly query: ReadonlyMap<string, string>
   readonly principal: Principal
 }

@@ -1,14 +1,14 @@
 /** `holdfast top`. */
 import { checkLimit } from '../../api/browse/read-command.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import { showText } from '../../base/display/show-bytes.ts'
 import { type Cell, renderColumns } from '../columns.ts'
 import type { View, ViewFlags } from './view.ts'
 
 type OfTable = { readonly database: string; readonly table: string }
 
-export async function showActivity(call: CallOperation, _: unknown, flags: ViewFlags): Promise<View> {
+export async function showActivity(call: CallNode, _: unknown, flags: ViewFlags): Promise<View> {
   const limit = Number(flags.limit)
   checkLimit(limit)
   const activity = await call('activity')
@@ -56,7 +56,7 @@ export async function showActivity(call: CallOperation, _: unknown, flags: ViewF
   return { json: activity, text: sections.filter(Boolean).join('\n'), note }
 }
 
-export async function cancelRead(call: CallOperation, id = ''): Promise<View> {
+export async function cancelRead(call: CallNode, id = ''): Promise<View> {
   if (await call('cancelRead', id)) return { json: { cancelled: id }, text: `cancelled ${id}\n` }
   const hint = 'The call may have ended. Writes cannot be cancelled.'
   throw new HoldfastError({ code: 'parameterInvalid', message: `${id} is not a running read`, hint })

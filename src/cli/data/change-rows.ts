@@ -10,7 +10,7 @@ import type { Filter, Id, Row } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import type { FieldDescription } from '../../api/browse/describe-collection.ts'
 import { parseReference } from '../../api/browse/row-references.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { COMPOSITE_KEY_NAME } from '../../collections/sharding.ts'
 import { parseExactJson } from '../../collections/values/exact-json.ts'
@@ -31,7 +31,7 @@ export type ChangeFlags = Pick<ViewFlags, 'filter'> & {
 
 export async function changeRows(
   verb: 'update' | 'delete',
-  call: CallOperation,
+  call: CallNode,
   name: string,
   flags: ChangeFlags,
   context: CommandContext,
@@ -59,7 +59,7 @@ export async function changeRows(
 
 /** Without the mark, a row would not match the `Date` that is read from it. A refusal does not stop the update. */
 async function markMicroseconds(
-  call: CallOperation,
+  call: CallNode,
   collection: string,
   fields: readonly FieldDescription[],
   changes: Row,

@@ -1,6 +1,6 @@
 /** Calls the operations of `connect()` on the node that the connection flags name. It does not retry or fail over. */
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
@@ -11,7 +11,7 @@ import { explainOtherRelease, isOtherVersion } from '../../library/remote/other-
 import { authCommandOf, type NodeTarget, noAnswer, refusal } from '../ask-node.ts'
 
 export type CliSession = {
-  readonly call: CallOperation
+  readonly call: CallNode
   /** Sends a Redis command. */
   readonly send: (args: readonly ByteString[]) => Promise<RespReply>
   close(): void
@@ -54,7 +54,7 @@ export async function openSession(
     if (outcome[0] !== 'answered') throw new HoldfastError(outcome[1])
     return outcome[1]
   }
-  return { call: call as CallOperation, send, close: () => connection.close() }
+  return { call: call as CallNode, send, close: () => connection.close() }
 }
 
 function explainFailure(target: NodeTarget, error: Error): Error {

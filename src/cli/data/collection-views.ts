@@ -5,7 +5,7 @@ import { showCell } from '../../api/browse/display.ts'
 import type { RowSelection, RowTable } from '../../api/browse/read-rows.ts'
 import { readFittingPage } from '../../api/fitting-page.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import { showText } from '../../base/display/show-bytes.ts'
 import { withoutCompoundIndexes } from '../../collections/catalog/compound-indexes.ts'
 import type { DeclaredReference } from '../../collections/catalog/references.ts'
@@ -16,7 +16,7 @@ import { renderTable, type View, type ViewFlags } from './view.ts'
 /** A collection that is listed may still be unreadable for one of these reasons. */
 const UNREADABLE = ['permissionDenied', 'collectionNotLoaded', 'collectionNotFound']
 
-export async function listCollections(call: CallOperation): Promise<View> {
+export async function listCollections(call: CallNode): Promise<View> {
   const json = []
   const rows: Cell[][] = []
   for (const name of (await call('list')).sort()) {
@@ -37,7 +37,7 @@ export async function listCollections(call: CallOperation): Promise<View> {
   return { json, text: renderTable(['NAME', 'ROWS', 'VECTOR FIELDS', 'DESCRIPTION'], rows) }
 }
 
-export async function describeCollection(call: CallOperation, name = ''): Promise<View> {
+export async function describeCollection(call: CallNode, name = ''): Promise<View> {
   const described = await call('browse.describe', name)
   const rows = await orNull(call('count', name, {}))
   return { json: { ...described, rows }, text: renderDescription(described, rows) }
@@ -81,11 +81,7 @@ function showReference({ from, table, to, onDelete }: DeclaredReference): string
   return `(${from.join(', ')}) to ${table}${to ? ` (${to.join(', ')})` : ''}, onDelete ${onDelete}`
 }
 
-export async function queryRows(
-  call: CallOperation,
-  name: string | undefined,
-  flags: ViewFlags,
-): Promise<View> {
+export async function queryRows(call: CallNode, name: string | undefined, flags: ViewFlags): Promise<View> {
   const page = await readFittingPage(Number(flags.limit), (limit) =>
     call('browse.rows', name ?? '', { ...selectionOf(flags), limit, after: flags.after }),
   )
@@ -95,11 +91,7 @@ export async function queryRows(
   return { json, text: renderTable(page.columns.map(showText), cellsOf(page)), note }
 }
 
-export async function searchRows(
-  call: CallOperation,
-  name: string | undefined,
-  flags: ViewFlags,
-): Promise<View> {
+export async function searchRows(call: CallNode, name: string | undefined, flags: ViewFlags): Promise<View> {
   const { text, like, field } = flags
   if ([text, like, flags.vector].filter((given) => given !== undefined).length !== 1)
     throw invalidArgument('pass exactly one of --text, --vector and --like')

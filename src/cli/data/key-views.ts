@@ -3,7 +3,7 @@
 import { showEntry } from '../../api/browse/display.ts'
 import type { KeyInfo, KeysPage } from '../../api/browse/list-keys.ts'
 import { pairsOf, VALUE_COLUMNS, type ValuePage } from '../../api/browse/read-value.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { parseShown, showBytes, textOf } from '../../base/display/show-bytes.ts'
 import { showAge } from '../../base/display/show-quantity.ts'
@@ -11,7 +11,7 @@ import { renderColumns } from '../columns.ts'
 import type { View, ViewFlags } from './view.ts'
 
 export async function findKeys(
-  call: CallOperation,
+  call: CallNode,
   pattern: string | undefined,
   flags: ViewFlags,
 ): Promise<KeysPage> {
@@ -27,11 +27,7 @@ export async function findKeys(
   return { keys, cursor: cursor ?? null }
 }
 
-export async function scanKeys(
-  call: CallOperation,
-  pattern: string | undefined,
-  flags: ViewFlags,
-): Promise<View> {
+export async function scanKeys(call: CallNode, pattern: string | undefined, flags: ViewFlags): Promise<View> {
   const { keys, cursor } = await findKeys(call, pattern, flags)
   const rows = keys.map(({ key, type, size, ttlMs }) => [
     showBytes(key),
@@ -46,11 +42,7 @@ export async function scanKeys(
   }
 }
 
-export async function showKey(
-  call: CallOperation,
-  name: string | undefined,
-  flags: ViewFlags,
-): Promise<View> {
+export async function showKey(call: CallNode, name: string | undefined, flags: ViewFlags): Promise<View> {
   const query = { cursor: flags.cursor, limit: Number(flags.limit) }
   const page = await call('browse.value', parseShown(name ?? ''), query)
   const { key, type, size, ttlMs, cursor } = page

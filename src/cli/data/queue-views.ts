@@ -3,7 +3,7 @@
 import { invalidArgument } from '../../api/arguments.ts'
 import { showEntry } from '../../api/browse/display.ts'
 import { VALUE_COLUMNS, type ValuePage, type ValueQuery } from '../../api/browse/read-value.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { parseShown, showBytes } from '../../base/display/show-bytes.ts'
 import { showAge } from '../../base/display/show-quantity.ts'
@@ -28,7 +28,7 @@ const COUNTS = [...JOB_STATES, 'completed'] as const
 type Summary = QueueCounts & Settings & { readonly name: ByteString }
 
 export async function listQueues(
-  call: CallOperation,
+  call: CallNode,
   pattern: string | undefined,
   flags: ViewFlags,
   send: CliSession['send'],
@@ -43,7 +43,7 @@ export async function listQueues(
 }
 
 export async function showQueue(
-  call: CallOperation,
+  call: CallNode,
   name: string | undefined,
   _: ViewFlags,
   send: CliSession['send'],
@@ -82,7 +82,7 @@ export async function showQueue(
 
 export async function setPaused(
   paused: boolean,
-  call: CallOperation,
+  call: CallNode,
   name: string | undefined,
   _: ViewFlags,
   send: CliSession['send'],
@@ -93,7 +93,7 @@ export async function setPaused(
 }
 
 /** QCONFIGURE would create a queue under a mistyped name. */
-async function existingQueue(call: CallOperation, name: string = ''): Promise<ByteString> {
+async function existingQueue(call: CallNode, name: string = ''): Promise<ByteString> {
   return (await readJobs(call, parseShown(name), { limit: 1 })).key
 }
 
@@ -114,7 +114,7 @@ function renderSummaries(queues: readonly Summary[]): string {
 }
 
 export async function listJobs(
-  call: CallOperation,
+  call: CallNode,
   name: string | undefined,
   { state, cursor, limit }: ViewFlags,
 ): Promise<View> {
@@ -129,7 +129,7 @@ export async function listJobs(
 }
 
 export async function retryJobs(
-  call: CallOperation,
+  call: CallNode,
   name: string | undefined,
   { id, all }: ViewFlags,
   send: CliSession['send'],
@@ -146,7 +146,7 @@ export async function retryJobs(
 }
 
 /** Stops at the initial count, because a retried job that fails again joins the end of the list. */
-async function* failedIds(call: CallOperation, key: ByteString): AsyncGenerator<readonly string[]> {
+async function* failedIds(call: CallNode, key: ByteString): AsyncGenerator<readonly string[]> {
   let remaining: number | undefined
   let cursor: string | undefined
   do {
@@ -158,7 +158,7 @@ async function* failedIds(call: CallOperation, key: ByteString): AsyncGenerator<
   } while (cursor !== undefined && remaining > 0)
 }
 
-async function readJobs(call: CallOperation, key: ByteString, query: ValueQuery): Promise<ValuePage> {
+async function readJobs(call: CallNode, key: ByteString, query: ValueQuery): Promise<ValuePage> {
   const page = await call('browse.value', key, query)
   if (page.type !== 'queue') throw invalidArgument(`the key is a ${page.type}, not a queue`)
   return page

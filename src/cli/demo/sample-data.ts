@@ -1,7 +1,7 @@
 /** The sample data of `holdfast demo`: a small shop, with keys of every type and a searchable collection of products. */
 import type { Row } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 
 /** The key that is written last. If it exists, the samples are not loaded again, which preserves the user's changes to them. */
@@ -40,7 +40,7 @@ const ITEMS = {
 const CUSTOMERS = ['Ada', 'Bo', 'Chen', 'Dara', 'Emil', 'Farah', 'Gus', 'Hana']
 
 /** Loads the samples unless they are already complete. Safe to call again after an interruption. */
-export async function loadSampleData(call: CallOperation): Promise<void> {
+export async function loadSampleData(call: CallNode): Promise<void> {
   if (checked(await call('command', ['exists', MARKER])) === 1) return
   const schema = { name: 'string', category: 'string', price: 'number', in_stock: 'boolean' }
   await call('create', 'products', { dimension: 8, analyzer: 'english', schema })

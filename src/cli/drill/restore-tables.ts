@@ -7,7 +7,7 @@
 import { toHits } from '../../api/flat-hits.ts'
 import { callsThrough, createExecutor } from '../../api/operations/executor.ts'
 import type { Cursor, Page } from '../../api/operations/reads/row-pages.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { type Collection, DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
@@ -67,7 +67,7 @@ export class RestoredTables {
     return results
   }
 
-  async #check(table: Collection, call: CallOperation): Promise<Partial<TableResult>> {
+  async #check(table: Collection, call: CallNode): Promise<Partial<TableResult>> {
     const { name, schema } = table
     const label = `${table.database}.${name}`
     const startMs = performance.now()
@@ -107,7 +107,7 @@ export class RestoredTables {
   }
 
   /** Returns the number of rows once the table has loaded, however long that takes. */
-  async #load({ database, name }: Collection, call: CallOperation): Promise<number> {
+  async #load({ database, name }: Collection, call: CallNode): Promise<number> {
     await call('load', name)
     const progress = setInterval(() => {
       const [load] = this.#node.awaitedLoads()
@@ -127,7 +127,7 @@ export class RestoredTables {
     }
   }
 
-  #callerOf(database: string): CallOperation {
+  #callerOf(database: string): CallNode {
     const node = this.#node
     const caller = { node, toStoreUrl, principal: node.access.system, origin: ORIGIN }
     const execute = createExecutor({ ...caller, keys: node.openKeySession() })

@@ -9,7 +9,7 @@ import { rm, writeFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { afterKey } from '../../api/operations/reads/row-pages.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import type { PackedRows } from '../../api/packed-rows.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { Column } from '../../collections/column.ts'
@@ -183,7 +183,7 @@ async function writeDatabase(
 
 /** Each round opens a snapshot of the first remaining table's group, and copies all tables that it covers. */
 async function copyGroups(
-  call: CallOperation,
+  call: CallNode,
   connection: MilvusConnection,
   sources: readonly ExportSource[],
   copy: Copy,

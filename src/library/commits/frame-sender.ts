@@ -7,7 +7,7 @@
 
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Member, MemberAnswer } from '../../api/operations/commit-operations.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
+import type { CallNode } from '../../api/operations/table.ts'
 import type { Placement } from '../../server/collections/commits/commit-request.ts'
 import type { DropSignal } from '../abortable.ts'
 import { BatchBackoff } from '../backoff.ts'
@@ -31,7 +31,7 @@ export type Waiting = {
 
 /** Sends a frame of one member, and resolves with its result. */
 export function sendAlone(
-  transport: { readonly call: CallOperation },
+  transport: { readonly call: CallNode },
   member: Member,
   signal?: DropSignal,
 ): Promise<unknown> {
@@ -52,9 +52,9 @@ export function settle({ resolve, reject }: Waiting, answer: MemberAnswer = AGAI
 export class FrameSender {
   readonly routes: GroupRoutes = new GroupRoutes()
   readonly backoff: BatchBackoff = new BatchBackoff()
-  readonly #transport: { readonly call: CallOperation }
+  readonly #transport: { readonly call: CallNode }
 
-  constructor(transport: { readonly call: CallOperation }) {
+  constructor(transport: { readonly call: CallNode }) {
     this.#transport = transport
   }
 

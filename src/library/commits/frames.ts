@@ -8,13 +8,13 @@ import type { Member } from '../../api/operations/commit-operations.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { DropSignal } from '../abortable.ts'
 import { CHANGES_NO_TABLE } from '../read-batches.ts'
-import { CLOSED, type Transport } from '../transport.ts'
+import { CLOSED, type NodeTransport, type Transport } from '../transport.ts'
 import { OrderedCalls } from './ordered-calls.ts'
 import { UnorderedMembers } from './unordered-members.ts'
 
 const KEY_OPERATIONS: ReadonlySet<string> = new Set(['command', 'transaction', 'wait', 'revision'])
 
-export function sendInFrames(transport: Transport): Transport {
+export function sendInFrames(transport: NodeTransport): Transport {
   const ordered = new OrderedCalls(transport)
   const unordered = new UnorderedMembers(transport)
   const send = transport.call.bind(transport) as (operation: string, ...args: unknown[]) => Promise<unknown>

@@ -15,7 +15,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import { Queue } from '../../base/containers/queue.ts'
 import { hasCrossRouteDependency } from '../../kv/outbox/command-dependencies.ts'
 import type { DropSignal } from '../abortable.ts'
-import type { Transport } from '../transport.ts'
+import type { NodeTransport } from '../transport.ts'
 import {
   FRAME_BYTES_MAX,
   FrameSender,
@@ -53,7 +53,7 @@ const MEMBER_COMMANDS: ReadonlySet<string> = new Set([
 const KEY_COMMITS_MIN = 3
 
 export class OrderedCalls {
-  readonly #transport: Transport
+  readonly #transport: NodeTransport
   readonly #sender: FrameSender
   readonly #held = new Queue<Held>()
   #kind: Kind = 'keys'
@@ -63,7 +63,7 @@ export class OrderedCalls {
   #heldCommits = 0
   #isScheduled = false
 
-  constructor(transport: Transport) {
+  constructor(transport: NodeTransport) {
     this.#transport = transport
     this.#sender = new FrameSender(transport)
   }

@@ -12,7 +12,7 @@ import type { Timer } from '../../env/clock.ts'
 import type { DropSignal } from '../abortable.ts'
 import { afterTick } from '../after-tick.ts'
 import { copyIfPlain } from '../copy-values.ts'
-import type { Transport } from '../transport.ts'
+import type { NodeTransport } from '../transport.ts'
 import {
   FRAME_BYTES_MAX,
   FrameSender,
@@ -30,7 +30,7 @@ type Unordered = Exclude<Member, readonly ['commit', ...unknown[]]>
 type Held = Waiting & { readonly member: Unordered }
 
 export class UnorderedMembers {
-  readonly #transport: Transport
+  readonly #transport: NodeTransport
   readonly #sender: FrameSender
   /** The frames of several members, until each of those is settled or has been sent alone. */
   readonly #frames = new InFlight<Promise<void>>()
@@ -40,7 +40,7 @@ export class UnorderedMembers {
   #unanswered: readonly Held[] | null = null
   #timer: Timer | null = null
 
-  constructor(transport: Transport) {
+  constructor(transport: NodeTransport) {
     this.#transport = transport
     this.#sender = new FrameSender(transport)
   }

@@ -10,7 +10,7 @@ import { delay } from '../../client/client-env.ts'
 import type { Timer } from '../../env/clock.ts'
 import { NEXT_TIME_TOO_EARLY } from '../../kv/types/queue/queue-limits.ts'
 import { encodeCommand } from '../keys.ts'
-import type { Transport } from '../transport.ts'
+import type { NodeTransport } from '../transport.ts'
 import { nextTickMs } from './cron.ts'
 import {
   hasCode,
@@ -58,7 +58,7 @@ export type JobSink = {
 }
 
 export class JobSource {
-  readonly #transport: Transport
+  readonly #transport: NodeTransport
   readonly #name: string
   readonly #call: QueueCall
   readonly #sink: JobSink
@@ -71,7 +71,7 @@ export class JobSource {
   #failures = 0
   #watch: Timer | null = null
 
-  constructor(transport: Transport, name: string, sink: JobSink) {
+  constructor(transport: NodeTransport, name: string, sink: JobSink) {
     this.#transport = transport
     this.#name = name
     this.#call = queueCall(transport, name)

@@ -16,7 +16,7 @@ import {
   TIME_MS_MAX,
 } from '../../kv/types/queue/queue-limits.ts'
 import { decodeReply, encodeCommand } from '../keys.ts'
-import type { Transport } from '../transport.ts'
+import type { NodeTransport } from '../transport.ts'
 
 /** The most jobs in one command, which keeps its apply time to a few milliseconds. */
 export const BATCH_JOBS = 256
@@ -39,7 +39,7 @@ type BatchReply = [total: number, completed: number, failed: number, removed: nu
 export type Outlook = { readonly timeMs: number; readonly nextMs: number | null }
 
 export function queueCall(
-  transport: Pick<Transport, 'call'>,
+  transport: Pick<NodeTransport, 'call'>,
   name: string,
   send: (args: ByteString[]) => Promise<Reply> = (args) => transport.call('command', args),
 ): QueueCall {

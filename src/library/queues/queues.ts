@@ -23,7 +23,7 @@ import { decodeReply, encodeArgument } from '../keys.ts'
 import { awaitedByStep, outsideStep } from '../migrations/running-step.ts'
 import { refuseAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
-import { CLOSED, type Transport } from '../transport.ts'
+import { CLOSED, type NodeTransport } from '../transport.ts'
 import { guardOptions } from '../unknown-options.ts'
 import type { BatchingTransport } from './add-batches.ts'
 import { nextTickMs } from './cron.ts'
@@ -51,7 +51,10 @@ export type QueueHandles = {
 }
 
 /** Workers use `node`, which bypasses the commit order of `transport`, so that claims and commits do not wait for each other. */
-export function createQueues(transport: BatchingTransport & HandleTransport, node: Transport): QueueHandles {
+export function createQueues(
+  transport: BatchingTransport & HandleTransport,
+  node: NodeTransport,
+): QueueHandles {
   const workers = new Set<JobWorker>()
   const isolation = new Isolation()
   let isClosing = false

@@ -20,7 +20,7 @@ import { HANDLER_TIMEOUT } from '../../kv/types/queue/queue-stats.ts'
 import { AtomicBuilder } from '../atomic.ts'
 import type { HandlePolicy } from '../handle-policy.ts'
 import { trace } from '../tracing.ts'
-import type { Transport } from '../transport.ts'
+import type { NodeTransport } from '../transport.ts'
 import type { Isolation } from './isolation.ts'
 import { describeError, isShortage, printError, ShortageBackoff } from './job-errors.ts'
 import { JobSource, type Risk } from './job-source.ts'
@@ -78,7 +78,7 @@ export class JobWorker implements QueueWorker {
   readonly #wake = (): void => this.#resume()
 
   constructor(
-    transport: Transport,
+    transport: NodeTransport,
     name: string,
     handler: (job: Job<unknown>) => unknown,
     options: WorkOptions,

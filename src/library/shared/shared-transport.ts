@@ -5,7 +5,7 @@
  */
 import { resolve } from 'node:path'
 import type { Endpoints } from '../../api/api.ts'
-import type { Operations } from '../../api/operations/table.ts'
+import type { NodeOperations } from '../../api/operations/table.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { SYSTEM_ENV } from '../../client/client-env.ts'
 import { DEADLINE_MS_MAX, DEFAULT_POLICY } from '../../client/policy.ts'
@@ -29,7 +29,10 @@ const POLICY = {
 }
 
 /** The property of an operation's first argument that holds a URL or a path. */
-const LOCATIONS: Partial<Record<keyof Operations, string>> = { backup: 'to', 'snapshots.startRestore': 'url' }
+const LOCATIONS: Partial<Record<keyof NodeOperations, string>> = {
+  backup: 'to',
+  'snapshots.startRestore': 'url',
+}
 
 export class SharedTransport extends RemoteTransport {
   readonly #election: Election
@@ -72,16 +75,16 @@ export class SharedTransport extends RemoteTransport {
     return this.#election.verify()
   }
 
-  override call<Name extends keyof Operations>(
+  override call<Name extends keyof NodeOperations>(
     operation: Name,
-    ...args: Parameters<Operations[Name]>
-  ): ReturnType<Operations[Name]> {
+    ...args: Parameters<NodeOperations[Name]>
+  ): ReturnType<NodeOperations[Name]> {
     const property = LOCATIONS[operation]
     if (property !== undefined) (args as unknown[])[0] = withAbsolutePath(args[0], property)
     const result =
-      this.#directThread()?.call<keyof Operations>(operation, ...args) ??
+      this.#directThread()?.call<keyof NodeOperations>(operation, ...args) ??
       this.#track<unknown>(super.call(operation, ...args))
-    return result as ReturnType<Operations[Name]>
+    return result as ReturnType<NodeOperations[Name]>
   }
 
   override attempt(args: ByteString[], keepsWaiting: () => boolean): Promise<Reply> {

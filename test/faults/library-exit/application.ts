@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BroadcastChannel, isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { type Collection, type Database, HoldfastError, open } from '../../../src/index.ts'
+import { sendInFrames } from '../../../src/library/commits/frames.ts'
 import { createPolicy } from '../../../src/library/handle-policy.ts'
 import { NodeThread } from '../../../src/library/node-thread.ts'
 import { createCollections } from '../../../src/library/tables/collections.ts'
@@ -77,7 +78,7 @@ async function openFaulty(dataDir: string): Promise<Opened> {
   })
   await thread.call('start', { dataDir })
   return {
-    tables: createCollections(Object.assign(thread, { policy: createPolicy({}) })),
+    tables: createCollections(Object.assign(sendInFrames(thread), { policy: createPolicy({}) })),
     close: () => thread.close(),
   }
 }

@@ -16,28 +16,24 @@ import { MemoryShard } from '../../../../test/support/collections/memory-shard.t
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { makeGroupId } from '../../../base/ids.ts'
+import { MEMORY_COSTS, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
 import { type Collection, NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
 import type { Column, Rows } from '../../../collections/column.ts'
-import {
-  decodeStoredBatch,
-  extractBatch,
-  type StoredBatch,
-} from '../../../collections/record-batch.ts'
+import { decodeStoredBatch, extractBatch, type StoredBatch } from '../../../collections/record-batch.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { DataType, type Field } from '../../../collections/schema.ts'
 import { makesShardGrow, parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
 import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
-import { CommitQueues, type CommitQueuesSources } from '../queue/commit-queues.ts'
-import { REQUEST_ID_HEADER } from './request-tags.ts'
-import { MEMORY_COSTS, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
 import { keysInBlock } from '../../../collections/values/row-block.ts'
-import { type Written, writeOnce } from './write-once.ts'
+import { CommitQueues, type CommitQueuesSources } from '../queue/commit-queues.ts'
 import type { Call } from '../service/call.ts'
 import { EarlySequences } from '../service/early-sequences.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import { deleteRows } from '../statements/delete-rows.ts'
 import type { Planner } from '../statements/row-plan.ts'
 import { insertRows } from '../statements/write-rows.ts'
+import { REQUEST_ID_HEADER } from './request-tags.ts'
+import { type Written, writeOnce } from './write-once.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
 const AUTO_KEY = { ...KEY, isAutoId: true }
@@ -136,7 +132,10 @@ test('the retry of a partly applied autoID insert writes only the missing shards
       ask: async (shard, args) =>
         parseShardId(shard).number === failing ? Promise.reject(storageError('noLeader')) : ask(shard, args),
     })
-    const { name } = await insertNew(broken, 30, 100, 'once').then(assert.fail, (error: Error) => error)
+    const { name } = await insertNew(broken, 30, 100, 'once').then(
+      () => assert.fail('the write has succeeded'),
+      (error: Error) => error,
+    )
     errors.push(name)
     const keys = await insertNew(writer, 30, 200, 'once')
     // Nothing was written if the shard that decides the keys has failed.
@@ -162,7 +161,10 @@ test('an autoID insert that stored only its deduplication record fails with a st
       const writer = writerOn({
         ask: async (shard, args) => (makesShardGrow(args) ? Promise.reject(refusal) : ask(shard, args)),
       })
-      await insertNew(writer, 1, key, 'once').then(assert.fail, (error: unknown) => errors.push(error))
+      await insertNew(writer, 1, key, 'once').then(
+        () => assert.fail('the write has succeeded'),
+        (error: unknown) => errors.push(error),
+      )
     }
     const afterReceipt = errors.filter((error) => error !== refusal)
     assert(afterReceipt.length > 0 && afterReceipt.length < errors.length)
@@ -196,11 +198,28 @@ test('a refused autoID insert of one row is not reported as partly written', asy
 })
 
 /** Runs a write as the service does. The catalog allocates keys from `firstKey`. */
-type Writer = (target: Collection, planner: Planner, more?: { firstKey?: number; requestId?: string | undefined }) => Promise<Written>
+type Writer = (
+  target: Collection,
+  planner: Planner,
+  more?: { firstKey?: number; requestId?: string | undefined },
+) => Promise<Written>
 
 /** Inserts `count` rows, for which the catalog allocates the keys from `firstKey`. Returns the keys that the caller gets. */
-async function insertNew(writer: Writer, count: number, firstKey: number, requestId?: string): Promise<unknown[]> {
-  const columns = new Map([[NUMBER.id, makeColumn(NUMBER, Array.from({ length: count }, (_, at) => at))]])
+async function insertNew(
+  writer: Writer,
+  count: number,
+  firstKey: number,
+  requestId?: string,
+): Promise<unknown[]> {
+  const columns = new Map([
+    [
+      NUMBER.id,
+      makeColumn(
+        NUMBER,
+        Array.from({ length: count }, (_, at) => at),
+      ),
+    ],
+  ])
   const planner = insertRows(() => ({ count, columns }))
   const { rows } = await writer(collection([AUTO_KEY, NUMBER]), planner, { firstKey, requestId })
   return [...keysInBlock(rows ?? assert.fail('no rows'), AUTO_KEY)]
