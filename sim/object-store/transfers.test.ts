@@ -7,13 +7,10 @@ import { type Clock, sleep } from '../../src/env/clock.ts'
 import type { Compression } from '../../src/env/compression.ts'
 import type { Logger } from '../../src/env/logger.ts'
 import type { ObjectStore } from '../../src/env/object-store.ts'
-import {
-  installIndexes,
-  storedOffers,
-  uploadIndexes,
-} from '../../src/server/collections/index-copies/copy-indexes.ts'
+import { installIndexes } from '../../src/server/collections/index-copies/copy-indexes.ts'
 import { IndexDirectory } from '../../src/server/collections/index-copies/index-directory.ts'
 import type { IndexOffer } from '../../src/server/collections/index-copies/index-offer.ts'
+import { storedOffers, uploadIndexes } from '../../src/server/collections/index-copies/stored-indexes.ts'
 import { formatIndexFile } from '../../src/server/collections/view-host/vector-indexes/index-file-name.ts'
 import { Archive } from '../../src/storage/archive/archive.ts'
 import { createBackup } from '../../src/storage/backup/create-backup.ts'

@@ -1,7 +1,9 @@
 /**
  * The types that consensus (`raft`) and the WAL (`storage`) share, so that neither has to import the other.
  */
+
 import assert from 'node:assert/strict'
+import type { ByteString } from './bytes.ts'
 import type { ReplicaId } from './ids.ts'
 
 declare const termTag: unique symbol
@@ -51,3 +53,6 @@ export type HardState = {
 export function payloadBytes(entries: readonly Entry[]): number {
   return entries.reduce((sum, { payload }) => sum + payload.length, 0)
 }
+
+/** The digest of a group's state after the entry at `index`. */
+export type StateDigest = { readonly index: number; readonly digest: ByteString }

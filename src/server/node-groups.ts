@@ -1,6 +1,5 @@
 /** The group options that follow from a node's options. */
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../replica/common/group-options.ts'
-import type { NodeOptions } from './node-options.ts'
 
 /** Shares of the memory limit for the value cache and for unflushed writes. */
 const CACHE_SHARE = 0.4
@@ -18,7 +17,18 @@ const MIB = 1024 * 1024
 const TICKS_PER_HEARTBEAT = 2
 const TICK_MS_MIN = 10
 
-export function groupOptionsOf(options: NodeOptions): GroupOptions {
+/** The options of a node that determine those of its groups. */
+export type GroupSettings = {
+  readonly heartbeatMs: number
+  readonly electionTimeoutMs: number
+  readonly maxMemoryBytes: number
+  readonly snapshotThresholdBytes?: number | null
+  readonly resumeIntervalMs: number
+  readonly resumeAttemptsMax: number
+  readonly groupOptions?: Partial<GroupOptions>
+}
+
+export function groupOptionsOf(options: GroupSettings): GroupOptions {
   const { store, logBytesMax } = DEFAULT_GROUP_OPTIONS
   const logBytes =
     options.snapshotThresholdBytes ??

@@ -87,7 +87,7 @@ function fenceBackups(world: World, { backup }: NodeOptions): World {
 async function enterCluster(
   parts: NodeParts,
   world: World,
-  { options, record }: CheckedSecrets,
+  { options, record }: CheckedSecrets<NodeOptions>,
 ): Promise<void> {
   const { clusterId, replicaId } = parts.identity
   if (replicaId !== null && clusterId !== null) {

@@ -9,9 +9,9 @@ import type { Field } from '../../src/collections/schema.ts'
 import {
   type ControlCommand,
   type ControlReply,
-  type ControlRouter,
   createControlMachine,
 } from '../../src/server/control/control-machine.ts'
+import { type ControlRouter } from '../../src/server/routing/routers.ts'
 
 export class ControlState {
   machineVersion: number

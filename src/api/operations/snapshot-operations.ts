@@ -1,7 +1,7 @@
 /** Snapshots and restore jobs for the library. */
 
 import type { QualifiedName } from '../../collections/snapshot/snapshot-state.ts'
-import type { SnapshotRef } from '../../server/collections/snapshots/find-snapshots.ts'
+import type { SnapshotRef } from '../../server/collections/service/snapshot-calls.ts'
 import type { RestoreMode, RestoreOrigin } from '../../server/collections/snapshots/snapshot-api.ts'
 import type { ReplaceOptions, Snapshots } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'

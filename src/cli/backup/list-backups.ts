@@ -15,8 +15,8 @@ import {
 import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
 import { renderColumns } from '../columns.ts'
 import type { CommandContext } from '../command-context.ts'
+import { showBytes } from '../show-values.ts'
 import { showTime } from '../snapshot/render-snapshots.ts'
-import { showBytes } from '../status/render-status.ts'
 import type { StoreFlags } from './backup-flags.ts'
 import { attempt, withBackups } from './open-backups.ts'
 

@@ -21,8 +21,8 @@ import { byCluster, lastGood, type StoredBackup } from '../../storage/backup/ret
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { renderColumns } from '../columns.ts'
 import type { CommandContext } from '../command-context.ts'
+import { counted, showBytes } from '../show-values.ts'
 import { showTime } from '../snapshot/render-snapshots.ts'
-import { counted, showBytes } from '../status/render-status.ts'
 import type { DeleteFlags, StoreFlags } from './backup-flags.ts'
 import { attempt, checkName, withBackups } from './open-backups.ts'
 

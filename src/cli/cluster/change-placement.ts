@@ -18,7 +18,8 @@ import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts
 import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
 import { reportError } from '../report-error.ts'
-import { counted, showBytes, showSlots } from '../status/render-status.ts'
+import { counted, showBytes } from '../show-values.ts'
+import { showSlots } from '../status/render-status.ts'
 
 export type PlacementFlags = NodeFlags & {
   readonly json?: true

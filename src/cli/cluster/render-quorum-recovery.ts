@@ -3,7 +3,8 @@ import { showText } from '../../base/display/show-bytes.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { joinRanges } from '../../cluster/placement.ts'
 import type { LostGroupSummary, RecoverySummary } from '../../server/quorum-loss/recovery-summary.ts'
-import { showSlots, showUptime } from '../status/render-status.ts'
+import { showUptime } from '../show-values.ts'
+import { showSlots } from '../status/render-status.ts'
 
 /** `--json` lists all of them. */
 const TABLES_SHOWN_MAX = 20

@@ -23,7 +23,7 @@ export function addConfigCommand(
 
 export async function checkConfig(path: string, context: CommandContext): Promise<number> {
   const { checkFiles } = await import('../../runtime/options/check-files.ts')
-  const { counted } = await import('../status/render-status.ts')
+  const { counted } = await import('../show-values.ts')
   const { readOptionInputs } = await import('../../runtime/options/load-options.ts')
   const { resolveOptions } = await import('../../runtime/options/resolve-options.ts')
   const { describeProblem } = await import('../../runtime/options/option-problem.ts')

@@ -46,7 +46,7 @@ export function addQuarantineCommand(
 async function list(directory: string, context: CommandContext): Promise<number> {
   const { listEvidence } = await import('../quarantine/evidence.ts')
   const { renderColumns } = await import('../columns.ts')
-  const { showBytes } = await import('../status/render-status.ts')
+  const { showBytes } = await import('../show-values.ts')
   const found = await listEvidence(directory)
   const rows = found.map(({ name, bytes, since, why }) => [name, showBytes(bytes), since.toISOString(), why])
   context.write(

@@ -11,7 +11,7 @@ import type {
 } from '../../server/collections/snapshots/snapshot-info.ts'
 import { renderColumns } from '../columns.ts'
 import type { NodeFlags } from '../commands/node-flags.ts'
-import { counted, showBytes } from '../status/render-status.ts'
+import { counted, showBytes } from '../show-values.ts'
 import { repeatNodeFlags } from '../target/settings.ts'
 
 export function qualified({ database, collection }: QualifiedName): string {

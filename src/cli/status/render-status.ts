@@ -12,6 +12,7 @@ import type {
 } from '../../server/monitoring/node-status.ts'
 import type { ReplicaRecoveryStatus } from '../../server/monitoring/recovery-progress.ts'
 import { type Cell, renderColumns } from '../columns.ts'
+import { counted, showBytes, showUptime } from '../show-values.ts'
 import { renderVersionLine } from '../upgrade/version-line.ts'
 
 export function renderStatus(status: NodeStatus): string {
@@ -69,10 +70,6 @@ function renderData({ groups, groupsElsewhere, collections }: NodeStatus): strin
   const keys =
     Number.isNaN(total) || groupsElsewhere.length > 0 ? 'key count unavailable' : counted(total, 'key')
   return `data: ${keys}, ${counted(collections.total, 'table')} (${collections.loaded} loaded)\n`
-}
-
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`
 }
 
 function renderKernel({ searchKernel }: NodeStatus): string {
@@ -192,39 +189,6 @@ function showReplica({ nodeId, role, lag }: ReplicaStatus): string {
 export function showSlots(slots: GroupStatus['slots']): string {
   if (slots.length === 0) return '-'
   return slots.map(([from, to]) => (from === to ? `${from}` : `${from}-${to}`)).join(',')
-}
-
-/** Formats a duration with its two most significant units: `3 d 4 h`. */
-export function showUptime(uptimeMs: number): string {
-  const units: readonly (readonly [string, number])[] = [
-    ['d', 86_400_000],
-    ['h', 3_600_000],
-    ['min', 60_000],
-    ['s', 1_000],
-  ]
-  const first = units.findIndex(([, size]) => uptimeMs >= size)
-  if (first < 0) return '0 s'
-  let rest = uptimeMs
-  const parts: string[] = []
-  for (const [name, size] of units.slice(first, first + 2)) {
-    const count = Math.floor(rest / size)
-    rest -= count * size
-    if (count > 0) parts.push(`${count} ${name}`)
-  }
-  return parts.join(' ')
-}
-
-/** Formats a size with three significant digits: `79.2 GiB`. */
-export function showBytes(bytes: number): string {
-  const units = ['B', 'KiB', 'MiB', 'GiB', 'TiB', 'PiB']
-  let value = bytes
-  let unit = 0
-  while (value >= 1_000 && unit < units.length - 1) {
-    value /= 1_024
-    unit++
-  }
-  const digits = unit === 0 || value >= 100 ? 0 : value >= 10 ? 1 : 2
-  return `${value.toFixed(digits)} ${units[unit]}`
 }
 
 /** The balancing lines of `holdfast status`. */

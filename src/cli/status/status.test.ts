@@ -18,9 +18,10 @@ import {
 } from '../../runtime/endpoints-file.ts'
 import type { NodeStatus, NodeSummary } from '../../server/monitoring/node-status.ts'
 import { findStatus } from '../find-node.ts'
+import { showBytes, showUptime } from '../show-values.ts'
 import { withAllGroups } from './all-groups.ts'
 import { askStatus } from './fetch-status.ts'
-import { renderStatus, showBytes, showSlots, showUptime } from './render-status.ts'
+import { renderStatus, showSlots } from './render-status.ts'
 
 const N1 = makeNodeId('n1')
 const N2 = makeNodeId('n2')

@@ -2,6 +2,7 @@
  * Finds the slots that a command touches. The gateway routes by them, and the group checks that it serves
  * them.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
 import { SLOT_COUNT } from '../../base/ids.ts'
 import type { CommandInfo } from '../command-info.ts'
@@ -9,8 +10,11 @@ import { commandKeys } from '../command-keys.ts'
 import { parseCursor } from '../keyspace/scan.ts'
 import { parseInteger } from '../numbers/integers.ts'
 import { slotOfScanPosition } from '../record-keys.ts'
+import { error } from '../reply.ts'
 import { SCRIPT_SLOT } from '../script/script-names.ts'
 import { slotOf } from '../slot.ts'
+
+export const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot")
 
 /** Commands that take no key argument and operate on the whole keyspace. */
 const ABOUT_ALL_KEYS: ReadonlySet<string> = new Set(['dbsize', 'flushall', 'flushdb', 'keys', 'randomkey'])

@@ -3,15 +3,15 @@
  *
  * Failure model: after any error, the engine's contents are unspecified and the restore must start again.
  */
+
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
-import type { Entry } from '../../base/log-entry.ts'
+import type { Entry, StateDigest } from '../../base/log-entry.ts'
 import type { Machine } from '../../base/machine.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Engine } from '../../env/engine.ts'
-import type { StateDigest } from '../../storage/archive/archive-body.ts'
 import { emptyApplied, readApplied } from '../lifecycle/open-group.ts'
 import { StateStore } from '../state/state-store.ts'
 import type { StateStoreLimits } from '../state/store-limits.ts'

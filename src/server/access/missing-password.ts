@@ -9,9 +9,8 @@ import { decodePayload } from '../../replica/log/entry-payload.ts'
 import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
 import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
 import type { Metric } from '../monitoring/metrics-text.ts'
-import type { NodeOptions } from '../node-options.ts'
 
-export function isPasswordMissing(access: Access, options: Pick<NodeOptions, 'hasClientPorts'>): boolean {
+export function isPasswordMissing(access: Access, options: { readonly hasClientPorts?: boolean }): boolean {
   return options.hasClientPorts !== false && access.anonymous !== null && access.state.users.length > 0
 }
 

@@ -5,17 +5,23 @@
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
-import type { NodeOptions } from '../node-options.ts'
 
 export const PASSWORD_REQUIRED_FILE = 'password.required'
 export const BACKUP_KEY_REQUIRED_FILE = 'backup-key.required'
 
 type SecretsWorld = { readonly disk: Disk; readonly logger: Logger }
 
-export type PasswordOptions = Pick<
-  NodeOptions,
-  'password' | 'allowsNoPassword' | 'hasClientPorts' | 'isStandalone'
->
+export type PasswordOptions = {
+  readonly password: string | null
+  readonly allowsNoPassword?: boolean
+  readonly hasClientPorts?: boolean
+  readonly isStandalone?: boolean
+}
+
+type SecretOptions = PasswordOptions & {
+  readonly isOffline?: boolean
+  readonly backup?: { readonly key: object | null; readonly allowsUnencrypted?: boolean }
+}
 
 /** Whether the node would let any process in, although the operator has not asked for that. */
 export function servesWithoutPassword(options: PasswordOptions): boolean {
@@ -23,9 +29,9 @@ export function servesWithoutPassword(options: PasswordOptions): boolean {
   return hasPorts && options.password === null && options.allowsNoPassword !== true
 }
 
-export type CheckedSecrets = {
+export type CheckedSecrets<Options> = {
   /** The node's options, with `backup.isKeyMissing`. */
-  readonly options: NodeOptions
+  readonly options: Options
   /**
    * Records the secrets in the directory. Call it once the node has a cluster, and before it stores data: a directory that failed to join
    * has nothing to protect, and may be started next with other secrets.
@@ -34,7 +40,10 @@ export type CheckedSecrets = {
 }
 
 /** Throws if the password is missing. */
-export async function requireSecrets(world: SecretsWorld, options: NodeOptions): Promise<CheckedSecrets> {
+export async function requireSecrets<Options extends SecretOptions>(
+  world: SecretsWorld,
+  options: Options,
+): Promise<CheckedSecrets<Options>> {
   // A CLI command has neither secret of the directory's owner. It uses a random password of its own, and writes no backups.
   if (options.isOffline === true) return { options, record: async () => {} }
   const { password, allowsNoPassword = false, backup } = options

@@ -15,21 +15,23 @@ import { rightsOf } from '../../milvus/rbac/rights.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { CollectionCatalog } from '../collections/collection-catalog.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import type { Activity } from './activity.ts'
 import { costliestFirst } from './call-totals.ts'
 
 const TIMEOUT_MS = 2_000
 const isAnswer = objectWith({ running: Array.isArray, queries: Array.isArray, buckets: Array.isArray })
 
+type ActivityNode = Pick<LocalNode, 'world' | 'identity' | 'self' | 'cluster' | 'transport'>
+
 type Answer = ActivityView & { readonly isCancelled: boolean }
 
 export class ClusterActivity {
-  readonly #node: NodeContext
+  readonly #node: ActivityNode
   readonly #local: Activity
   readonly #catalog: CollectionCatalog
 
-  constructor(node: NodeContext, local: Activity, catalog: CollectionCatalog) {
+  constructor(node: ActivityNode, local: Activity, catalog: CollectionCatalog) {
     this.#node = node
     this.#local = local
     this.#catalog = catalog

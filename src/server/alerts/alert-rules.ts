@@ -5,6 +5,7 @@
  * An alert requires operator action. `forMs` outlasts conditions that resolve themselves quickly, such as an
  * election or a node restart.
  */
+import { CLOCK_SET_BACK } from '../control/clock-set-back.ts'
 import type { AlertRule, AlertValue } from './alert-rule.ts'
 import { type AlertThresholds, applyThresholds, showLimit } from './alert-thresholds.ts'
 import { BACKUP_RULES } from './backup-rules.ts'
@@ -31,12 +32,6 @@ export const SATURATION = {
   slowCalls: 70,
   action:
     'Run `holdfast top` to see the costliest queries and their clients. Add an index, reduce the load, or add CPU cores or nodes.',
-} as const
-
-export const CLOCK_SET_BACK = {
-  alert: 'HoldfastClockSetBack',
-  action:
-    "Check the host's clock, and correct it if it is wrong. Once it is right, run `holdfast cluster accept-clock`.",
 } as const
 
 const RULE_TABLE: readonly AlertRule[] = [

@@ -8,6 +8,7 @@
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import { storageError } from '../../base/errors/errors.ts'
+import { type HistoryParent } from '../../base/history-parent.ts'
 import { makeGroupId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
@@ -16,12 +17,7 @@ import { type Random, randomHex } from '../../env/random.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
 import { Archive } from '../../storage/archive/archive.ts'
 import { listBackups } from '../../storage/backup/backup-objects.ts'
-import {
-  type HistoryParent,
-  type HistoryStamp,
-  isHistoryParent,
-  type Manifest,
-} from '../../storage/backup/manifest.ts'
+import { type HistoryStamp, isHistoryParent, type Manifest } from '../../storage/backup/manifest.ts'
 import type { ManifestCache } from '../../storage/backup/manifest-cache.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
 import { drawClusterId } from '../../storage/identity.ts'

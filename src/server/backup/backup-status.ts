@@ -1,6 +1,6 @@
 /** A node's backup status as plain data, for `/status`, HOLDFAST.BACKUP STATUS and the metrics. */
 
-import type { HistoryParent } from '../../storage/backup/manifest.ts'
+import type { HistoryParent } from '../../base/history-parent.ts'
 import type { Damage } from '../../storage/backup/proof-record.ts'
 import type { ArchiveStatus } from '../archive/archive-status.ts'
 

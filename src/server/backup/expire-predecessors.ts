@@ -4,7 +4,8 @@
  * Failure model: a history is deleted only after those that it replaced, and its manifests last. After a crash, the remaining
  * histories therefore have the same head, and the next call continues. The next backup collects the runs.
  */
-import { Archive, listArchivedClusters } from '../../storage/archive/archive.ts'
+
+import { Archive } from '../../storage/archive/archive.ts'
 import { archiveObject } from '../../storage/archive/archive-object.ts'
 import { removeBackups } from '../../storage/backup/backup-objects.ts'
 import { markDamaged, readProof } from '../../storage/backup/proof-record.ts'
@@ -18,7 +19,15 @@ import {
 } from '../../storage/backup/retention.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { deleteArchive, expireArchive } from '../archive/expire-archive.ts'
-import { ancestryOf, BRANCH_REASONS, type Family, headsOf, isReplacedBy, readFamily } from './succession.ts'
+import {
+  ancestryOf,
+  BRANCH_REASONS,
+  type Family,
+  findOrphanedArchives,
+  headsOf,
+  isReplacedBy,
+  readFamily,
+} from './succession.ts'
 
 type Retention = { readonly nowMs: number; readonly keepMs: number }
 
@@ -113,13 +122,4 @@ async function expireOrphanedArchives(
     if (newest !== null && newest.modifiedMs < nowMs - keepMs)
       await deleteArchive(source.store, id, Number.POSITIVE_INFINITY)
   }
-}
-
-/** The IDs of the histories that have an archive, but no readable backup. */
-export async function findOrphanedArchives(
-  { store }: RunSource,
-  backups: readonly StoredBackup[],
-): Promise<readonly string[]> {
-  const histories = byCluster(backups)
-  return (await listArchivedClusters(store)).filter((id) => !histories.has(id))
 }

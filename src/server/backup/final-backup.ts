@@ -1,11 +1,19 @@
 /** Stores the last writes of a stopping node in its backup location. */
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { Archiver } from '../archive/archiver.ts'
+import type { LocalNode } from '../control/local-node.ts'
+
+type StoppingNode = Pick<LocalNode, 'world'> & {
+  readonly options: { readonly drainTimeoutMs: number }
+  readonly archiver: Pick<Archiver, 'flush'> | null
+  /** Set with `restore-if-empty`. */
+  readonly writer: { stop(): Promise<void> } | null
+}
 
 /**
  * Call once the node accepts no more writes. With `restore-if-empty` the location has the only lasting copy, so this rejects if it lacks
  * an acknowledged write. Any other node archives the rest after its next start.
  */
-export async function storeLastWrites({ writer, archiver, options, world }: NodeContext): Promise<void> {
+export async function storeLastWrites({ writer, archiver, options, world }: StoppingNode): Promise<void> {
   if (writer !== null) return writer.stop()
   const problem = (await archiver?.flush(options.drainTimeoutMs)) ?? null
   if (problem !== null)

@@ -1,7 +1,7 @@
 /** How the histories in a backup location descend from one another. */
 
 import { isoTime } from '../../base/display/iso-time.ts'
-import type { HistoryParent } from '../../storage/backup/manifest.ts'
+import type { HistoryParent } from '../../base/history-parent.ts'
 import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
 
 type Relative = { readonly clusterId: string; readonly time: string; readonly reason: string }

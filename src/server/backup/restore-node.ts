@@ -4,6 +4,7 @@
  *
  * Failure model: until the last step, no node starts on the directory, and a second restore can reuse it.
  */
+
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP, makeReplicaId, type NodeId, type ReplicaId } from '../../base/ids.ts'
 import { META_PARTITION } from '../../base/machine.ts'
@@ -16,6 +17,7 @@ import type { Engine, EngineStore } from '../../env/engine.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Random } from '../../env/random.ts'
 import { readU64, u64Bytes, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
+import type { RecoverGroup } from '../../kv/slots/recover-group.ts'
 import type { Membership } from '../../raft/membership.ts'
 import { adoptGroup, type RecordChange, readRestoredRecord } from '../../replica/lifecycle/restore-group.ts'
 import type { Manifest } from '../../storage/backup/manifest.ts'
@@ -213,4 +215,11 @@ function append(log: SharedLog, records: readonly LogRecord[]): Promise<void> {
   return new Promise((resolve, reject) => {
     log.append(records, (error) => (error === undefined ? resolve() : reject(error)))
   })
+}
+
+export function recoverGroupCommand(
+  nowMs: number,
+  slots: Pick<RecoverGroup, 'disowned' | 'founded'> = { disowned: [], founded: [] },
+): RecoverGroup {
+  return { kind: 'recoverGroup', revision: revisionFloor(nowMs), ...slots }
 }

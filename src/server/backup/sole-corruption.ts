@@ -1,14 +1,17 @@
 /** Detects corruption that a single node cannot repair, so that it can fall back to a backup (runtime/restore/backup-fallback.ts). */
+
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { countKnownMembers } from '../control/known-peers.ts'
-import type { StorageStatus } from '../monitoring/node-status.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
+import type { StorageStatus } from '../monitoring/storage-status.ts'
 
 const POLL_MS = 500
+
+type WatchedNode = Pick<LocalNode, 'world' | 'cluster' | 'host' | 'fail'>
 
 export function isCorruption({ name }: { readonly name: string }): boolean {
   return name === 'logDamaged' || name === 'engineDamaged'
@@ -30,7 +33,7 @@ export async function isSoleMember(world: {
 }
 
 /** Fails the only member of a cluster when it has corruption that it cannot repair. */
-export function watchSoleCorruption(node: NodeContext, storage: () => StorageStatus): Timer {
+export function watchSoleCorruption(node: WatchedNode, storage: () => StorageStatus): Timer {
   return startPeriodicTask(node.world.clock, POLL_MS, async () => {
     const corruption = await findSoleCorruption(node, storage())
     if (corruption !== null) node.fail(corruption)
@@ -39,7 +42,7 @@ export function watchSoleCorruption(node: NodeContext, storage: () => StorageSta
 
 /** The corruption that the node cannot repair. Null if it has none, or has peers. */
 export async function findSoleCorruption(
-  node: NodeContext,
+  node: WatchedNode,
   storage: StorageStatus,
 ): Promise<StorageError | null> {
   const corruption = findCorruption(node, storage)
@@ -47,7 +50,7 @@ export async function findSoleCorruption(
   return isSole ? corruption : null
 }
 
-function findCorruption({ host }: NodeContext, { troubles }: StorageStatus): StorageError | null {
+function findCorruption({ host }: WatchedNode, { troubles }: StorageStatus): StorageError | null {
   // A replica with a corrupt WAL waits for peers to repair it. The storage status may report that as self-healing even if there
   // are no peers, so check the replicas directly.
   const waiting = [...(host?.groups.values() ?? [])].find(({ raft }) => raft.isRepairing)

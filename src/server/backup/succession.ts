@@ -1,6 +1,7 @@
 /** Decides which histories in a backup location have been superseded (docs/internals/design/backups.md#succession). */
-import { Archive } from '../../storage/archive/archive.ts'
-import type { HistoryParent } from '../../storage/backup/manifest.ts'
+
+import type { HistoryParent } from '../../base/history-parent.ts'
+import { Archive, listArchivedClusters } from '../../storage/archive/archive.ts'
 import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 
@@ -132,4 +133,13 @@ export function primaryOf(
   const isOutlived = (one: StoredHistory): boolean =>
     one.writtenMs < direct.writtenMs && one.parent?.reason !== BRANCH_REASONS.takenOver
   return { id: direct.id, isAmbiguous: !heads.every((one) => one === direct || isOutlived(one)) }
+}
+
+/** The IDs of the histories that have an archive, but no readable backup. */
+export async function findOrphanedArchives(
+  { store }: RunSource,
+  backups: readonly StoredBackup[],
+): Promise<readonly string[]> {
+  const histories = byCluster(backups)
+  return (await listArchivedClusters(store)).filter((id) => !histories.has(id))
 }

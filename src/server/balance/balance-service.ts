@@ -2,6 +2,7 @@
  * A node's part in automatic balancing (docs/operations/scaling.md). Every node reports to the control leader, carries out
  * leadership transfers and deletes replicas that have moved away. The control leader also runs the `Balancer`.
  */
+
 import { CONTROL_GROUP, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
@@ -9,10 +10,10 @@ import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { allVoters } from '../../raft/membership.ts'
 import { groupEngineName } from '../../replica/lifecycle/open-group.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import { caughtUpVotersOf, successorsOf } from '../control/membership-reconciler.ts'
 import { askCluster } from '../control/placement-control.ts'
 import type { SpaceService } from '../space/space-service.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
 import { type BalanceRequest, type NodeReport, requestReport, serveBalance } from './balance-exchange.ts'
 import { BALANCE_DEFAULTS, type BalanceOptions } from './balance-options.ts'
 import type { BalanceStatus } from './balance-status.ts'
@@ -25,8 +26,26 @@ const REQUEST_TTL_MS = 5_000
 /** The control leader repeats a request that has had no response for this long. */
 const RESPONSE_TIMEOUT_MS = 3_000
 
+type BalancedNode = Pick<
+  LocalNode,
+  | 'world'
+  | 'self'
+  | 'cluster'
+  | 'transport'
+  | 'host'
+  | 'routers'
+  | 'control'
+  | 'logFailure'
+  | 'isStopping'
+  | 'groupHere'
+> & {
+  readonly options: { readonly balance?: BalanceOptions }
+  /** The service writes the nodes that have a slow disk here. */
+  slowDisks: readonly ReplicaId[]
+}
+
 export class BalanceService {
-  readonly #node: NodeContext
+  readonly #node: BalancedNode
   readonly #space: SpaceService
   readonly #options: BalanceOptions
   /** When each outstanding report was requested. */
@@ -36,7 +55,7 @@ export class BalanceService {
   #task: Timer | null = null
   #isDeleting = false
 
-  constructor(node: NodeContext, space: SpaceService) {
+  constructor(node: BalancedNode, space: SpaceService) {
     this.#node = node
     this.#space = space
     this.#options = node.options.balance ?? { ...BALANCE_DEFAULTS, mode: 'off' }

@@ -15,8 +15,9 @@ import type { Collection, Collections } from '../../collections/catalog/collecti
 import type { ReadPositions } from '../../collections/catalog/row-marks.ts'
 import { WordedError, type Wording } from '../../collections/request/library-wording.ts'
 import type { Group } from '../../replica/group/group.ts'
-import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
+import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
 import { failureError } from '../routing/operation.ts'
+import type { ControlRouter } from '../routing/routers.ts'
 import { CatalogCopy, type CollectionCounts } from './catalog-copy.ts'
 import { wordRefusal } from './refusal-wording.ts'
 

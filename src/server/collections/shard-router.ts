@@ -17,7 +17,7 @@ import type { KvCommand, WatchedKey } from '../../kv/command.ts'
 import { carriedCommands, type OutboxCommand } from '../../kv/outbox/outbox-command.ts'
 import { isError, type Reply } from '../../kv/reply.ts'
 import { isOutOfScope, peerOfRefusal } from '../../kv/slots/out-of-scope.ts'
-import { shardsGainingRows } from '../machines.ts'
+import { shardsGainingRows } from '../data-machine.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import { failureError } from '../routing/operation.ts'
 

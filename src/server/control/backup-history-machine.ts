@@ -1,7 +1,7 @@
 /** The control group's record of the backup history that the cluster writes (docs/internals/formats/backup.md#histories). */
 import type { ByteString } from '../../base/bytes.ts'
+import type { HistoryParent } from '../../base/history-parent.ts'
 import { type Done, type MachineView, META_PARTITION, META_PREFIX, type Need } from '../../base/machine.ts'
-import type { HistoryParent } from '../../storage/backup/manifest.ts'
 
 const HISTORY_KEY: ByteString = `${META_PREFIX}backup history`
 

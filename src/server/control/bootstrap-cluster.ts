@@ -4,7 +4,7 @@ import { type StorageError, storageError, toStorageError } from '../../base/erro
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import type { Clock } from '../../env/clock.ts'
-import type { ControlRouter } from './control-machine.ts'
+import type { ControlRouter } from '../routing/routers.ts'
 
 /** Rough size of the first command in the log. */
 const BOOTSTRAP_BYTES = 512

@@ -5,30 +5,36 @@
  * Failure model: the next poll repeats a write that failed. If the node crashes first, its next start derives the offset from
  * the latest logical time on disk.
  */
+
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { EntryKind } from '../../base/log-entry.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
-import type { Timer } from '../../env/clock.ts'
+import type { Clock, Timer } from '../../env/clock.ts'
+import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { payloadLogicalMs, payloadVersion } from '../../replica/log/entry-payload.ts'
 import type { LogicalClock } from '../../replica/transport/logical-clock.ts'
 import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
-import { CLOCK_SET_BACK } from '../alerts/alert-rules.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import { CLOCK_SET_BACK } from './clock-set-back.ts'
+import type { LocalNode } from './local-node.ts'
 import { askCluster, recordClockCommand } from './placement-control.ts'
 
 const POLL_MS = 500
 const REFRESH_MS_MIN = 60_000
 
+type ClockNode = Pick<LocalNode, 'cluster' | 'upgrade' | 'host' | 'routers' | 'groupHere'> & {
+  readonly world: { readonly clock: Clock & { readonly logical: LogicalClock }; readonly logger: Logger }
+}
+
 export class ClockRecorder {
-  readonly #node: NodeContext
+  readonly #node: ClockNode
   readonly #clock: LogicalClock
   readonly #onChange: () => void
   #timer: Timer | null = null
   #loggedMs = 0
 
-  constructor(node: NodeContext, onChange: () => void) {
+  constructor(node: ClockNode, onChange: () => void) {
     this.#node = node
     this.#clock = node.world.clock.logical
     this.#onChange = onChange

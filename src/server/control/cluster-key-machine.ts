@@ -1,11 +1,10 @@
 /** The control group's record of the key with which members authenticate each other (docs/internals/formats/access.md#cluster-key). */
 import type { ByteString } from '../../base/bytes.ts'
 import { type Done, type MachineView, META_PARTITION, META_PREFIX, type Need } from '../../base/machine.ts'
-import type { Secret } from '../../replica/transport/peer-proofs.ts'
 
 export const CLUSTER_KEY_RECORD: ByteString = `${META_PREFIX}cluster key`
 
-export type ClusterKey = { readonly clusterId: string; readonly key: Secret }
+export type ClusterKey = { readonly clusterId: string; readonly key: string }
 
 /**
  * Ignored if the cluster has a key. A restored or forced cluster has a new ID, so it replaces the key that it inherited, and the

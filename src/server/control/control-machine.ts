@@ -35,7 +35,6 @@ import {
 } from '../../collections/catalog/read-catalog.ts'
 import { type ReadPositions, withRowMarks } from '../../collections/catalog/row-marks.ts'
 import { readWorkingSet, referencesOf, writeWorkingSet } from '../../collections/catalog/working-set.ts'
-import type { GroupRouter } from '../routing/group-router.ts'
 import {
   executeHistoryCommand,
   type HistoryCommand,
@@ -237,5 +236,3 @@ function followGrants(
     )
   }
 }
-
-export type ControlRouter = GroupRouter<ControlCommand, ControlReply>

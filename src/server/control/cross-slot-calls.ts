@@ -15,7 +15,7 @@ import { commandKeys, mayHaveSeveralKeys } from '../../kv/command-keys.ts'
 import { slotOf } from '../../kv/slot.ts'
 import type { ParsedCommand } from '../../redis/data-request.ts'
 import { RecentCount } from '../monitoring/recent-count.ts'
-import type { ControlRouter } from './control-machine.ts'
+import type { ControlRouter } from '../routing/routers.ts'
 import { askCluster } from './placement-control.ts'
 
 const RECENT_MS = 600_000

@@ -16,9 +16,9 @@ import type { Random } from '../../env/random.ts'
 import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
 import type { PlacementChange, PlacementControl } from '../../redis/server-facts.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { MoveService } from '../moves/move-service.ts'
+import type { Warmth } from '../collections/warmth/warmth.ts'
 import { failureError } from '../routing/operation.ts'
-import type { ControlRouter } from './control-machine.ts'
+import type { ControlRouter } from '../routing/routers.ts'
 import { isCaughtUp } from './membership-reconciler.ts'
 
 const COMMAND_BYTES = 64
@@ -36,7 +36,9 @@ export type PlacementSources = {
   readonly router: () => ControlRouter | null
   /** The live nodes on which the change should place replicas, in order of preference. */
   readonly reachable: (change: PlacingChange) => readonly ReplicaId[]
-  readonly moves: () => MoveService | null
+  readonly moves: () => {
+    progressOf(move: number): { readonly copiedBytes: number; readonly views?: Warmth } | null
+  } | null
   readonly tables: () => Collections
   readonly random: Random
 }

@@ -4,13 +4,20 @@
  *
  * Failure model: it stores nothing; a new leader asks again.
  */
+
 import type { ByteString } from '../../base/bytes.ts'
-import type { ReplicaId } from '../../base/ids.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { isWarm, isWarming, type Warmth } from '../collections/warmth/warmth.ts'
-import { WARMING_STALL_MS, type WarmthProbe } from '../collections/warmth/warmth-probe.ts'
+import { isWarm, isWarming, WARMING_STALL_MS, type Warmth } from '../collections/warmth/warmth.ts'
+
+type Probe = {
+  /** The shards of a local replica whose views must stay warm. */
+  shardsOf(group: GroupId): readonly ByteString[]
+  /** Null if the replica is unreachable or has not caught up with its leader. */
+  ask(replica: ReplicaId, group: GroupId, shards: readonly ByteString[]): Promise<Warmth | null>
+}
 
 const ANSWER_TTL_MS = 5_000
 
@@ -23,11 +30,11 @@ type Round = {
 
 export class VoterWarmUp {
   readonly #world: World
-  readonly #probe: Pick<WarmthProbe, 'shardsOf' | 'ask'>
+  readonly #probe: Probe
   readonly #rounds = new WeakMap<AnyGroup, Round>()
   readonly #asking = new WeakSet<AnyGroup>()
 
-  constructor(world: World, probe: Pick<WarmthProbe, 'shardsOf' | 'ask'>) {
+  constructor(world: World, probe: Probe) {
     this.#world = world
     this.#probe = probe
   }

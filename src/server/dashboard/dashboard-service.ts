@@ -4,13 +4,15 @@
  *
  * Failure model: a peer that does not answer is shown as unreachable. No step needs a quorum.
  */
+
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
 import type { DashboardState, QueueView } from '../../dashboard/state.ts'
 import type { ClusterActivity } from '../activity/cluster-activity.ts'
 import type { CollectionParts } from '../collections/service/call.ts'
+import type { LocalNode } from '../control/local-node.ts'
+import type { Measurements } from '../monitoring/measurements.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
 import type { QueueMonitor } from '../monitoring/queue-monitor.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
 import { clusterViews } from './cluster-views.ts'
 import { Inventory } from './inventory.ts'
 import {
@@ -23,8 +25,13 @@ import {
 
 const REUSE_MS = 500
 
+type ReportingNode = Pick<LocalNode, 'world' | 'self' | 'cluster' | 'transport'> & {
+  readonly world: { readonly measurements: Measurements }
+  readonly options: { readonly isStandalone?: boolean; readonly residentMemoryBytes?: () => number }
+}
+
 export class DashboardService {
-  readonly #node: NodeContext
+  readonly #node: ReportingNode
   readonly #status: () => NodeStatus
   readonly #inventory: Inventory
   readonly #queues: QueueMonitor
@@ -33,7 +40,7 @@ export class DashboardService {
   #reusableUntilMs = 0
 
   constructor(
-    node: NodeContext,
+    node: ReportingNode,
     collections: CollectionParts,
     queues: QueueMonitor,
     activity: ClusterActivity,

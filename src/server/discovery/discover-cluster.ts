@@ -14,7 +14,7 @@ import type { Transport } from '../../replica/transport/transport.ts'
 import { changeOrigin, type Identity, readIdentity } from '../../storage/identity.ts'
 import { type Joined, joinCluster } from '../control/join-request.ts'
 import { KnownPeers } from '../control/known-peers.ts'
-import type { NodeOptions, World } from '../node-options.ts'
+import type { LocalWorld } from '../control/local-node.ts'
 import { MemberList } from './member-list.ts'
 import { withoutAddresses } from './process-exchange.ts'
 
@@ -30,7 +30,16 @@ export type StartingNode = {
   replaceIdentity(identity: Identity): void
 }
 
-type Discovery = World & {
+/** The options that tell a node where its peers are. */
+export type PeerOptions = {
+  readonly join: readonly Address[]
+  readonly members?: readonly Address[]
+  readonly isStandalone?: boolean
+}
+
+type OwnAddress = { readonly host: string; readonly advertiseHost: string; readonly peerPort: number }
+
+type Discovery = LocalWorld & {
   readonly transport: Transport
   readonly node: StartingNode
   /** The monotonic time by which every running former peer will have dialled this node. */
@@ -40,8 +49,8 @@ type Discovery = World & {
 /** Joins a cluster, or returns null if this node must bootstrap the cluster named in its identity. */
 export async function discoverCluster(
   node: StartingNode,
-  world: World,
-  options: NodeOptions,
+  world: LocalWorld,
+  options: PeerOptions & { readonly formerPeerWaitMs?: number },
 ): Promise<Joined | null> {
   const { join, members = [], isStandalone } = options
   const formerPeerWaitMs = isStandalone === true ? 0 : (options.formerPeerWaitMs ?? 0)
@@ -65,8 +74,8 @@ export async function discoverCluster(
  * same options. So does a sole member that finds its own address there.
  */
 export async function isAskedToJoin(
-  world: World,
-  { join, host, advertiseHost, peerPort }: NodeOptions,
+  world: LocalWorld,
+  { join, host, advertiseHost, peerPort }: PeerOptions & OwnAddress,
 ): Promise<boolean> {
   if (join.length === 0) return false
   const self = (await readIdentity(world.disk))?.replicaId ?? null
@@ -141,7 +150,7 @@ async function rejoinIfDialled(discovery: Discovery, waitMs: number): Promise<Jo
 }
 
 /** Checking the engines is enough, because a replica creates its engine before it writes to the WAL. */
-async function hasData({ engines }: World): Promise<boolean> {
+async function hasData({ engines }: LocalWorld): Promise<boolean> {
   return (await engines.list()).length > 0
 }
 

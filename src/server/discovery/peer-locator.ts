@@ -5,19 +5,25 @@
  * While a member is disconnected, the locator dials the configured addresses and those that other members have seen
  * it use. These are only candidates: an address is adopted when the member's own hello arrives from it.
  */
+
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { Address } from '../../env/network.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { PeerOptions } from './discover-cluster.ts'
+import type { ExchangeNode } from './process-exchange.ts'
 import { askAddresses, type ProcessList, readList, withoutAddresses } from './process-exchange.ts'
 import type { StaleDirectory } from './stale-directory.ts'
 
 const SEARCH_INTERVAL_MS = 1_000
 const ROUNDS_PER_PROBE = 5
 
-export function startPeerLocator(node: NodeContext, directory: StaleDirectory): Timer | null {
+type LocatorNode = ExchangeNode & {
+  readonly options: PeerOptions
+}
+
+export function startPeerLocator(node: LocatorNode, directory: StaleDirectory): Timer | null {
   const { transport, options } = node
   if (options.isStandalone === true) return null
   const { members = [], join } = options

@@ -1,4 +1,5 @@
 /** Request kind `processes`: a node lists, for each member, the newest process that it has seen. The reply is JSON. */
+
 import type { ByteReader } from '../../base/byte-reader.ts'
 import {
   integerBetween,
@@ -15,10 +16,15 @@ import type { Address } from '../../env/network.ts'
 import type { PeerProcess } from '../../replica/transport/incarnations.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { requestWithTimeout } from '../control/join-request.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
+import type { FenceKeeper } from '../quorum-loss/fence-keeper.ts'
 
 /** Bounds how long a silent host delays the start of a node. */
 const ASK_TIMEOUT_MS = 1_000
+
+export type ExchangeNode = Pick<LocalNode, 'world' | 'cluster' | 'transport' | 'control'> & {
+  readonly fence: FenceKeeper
+}
 
 export type ProcessList = {
   readonly processes: readonly PeerProcess[]
@@ -37,7 +43,7 @@ const LIST_SHAPE = objectWith({
 })
 
 /** Lists only members, so that the old copy of a removed node learns of its removal instead of rejoining. */
-export function serveProcesses(node: NodeContext): void {
+export function serveProcesses(node: ExchangeNode): void {
   node.transport.handle(RequestKind.processes, (_from, _body, respond) => {
     const { notice } = node.fence
     const list: ProcessList = {
@@ -54,7 +60,7 @@ export function serveProcesses(node: NodeContext): void {
  * if that member runs an older release that rejects the request.
  */
 export async function askAddresses(
-  { world, transport }: NodeContext,
+  { world, transport }: ExchangeNode,
   addresses: readonly Address[],
 ): Promise<readonly ProcessList[]> {
   const request = { kind: RequestKind.processes, write: () => {}, read: readList, timeoutMs: ASK_TIMEOUT_MS }

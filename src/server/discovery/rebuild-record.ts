@@ -11,6 +11,13 @@ import { readAdvice } from '../../storage/advice-file.ts'
 import type { Identity } from '../../storage/identity.ts'
 import { ADDRESS_SHAPE } from './process-exchange.ts'
 
+export type RebuildStatus = {
+  readonly cause: StaleCause
+  readonly reason: string
+  /** Unix time. */
+  readonly detectedMs: number
+}
+
 export const REBUILD_FILE = 'rebuild.json'
 /** The directory that holds replaced data. */
 export const DATA_EVIDENCE = 'evidence'

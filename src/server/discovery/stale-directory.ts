@@ -5,6 +5,7 @@
  * Failure model: the directory is durably marked as stale before the node fails. Otherwise repeated starts would raise the
  * incarnation until the peers accepted the stale copy.
  */
+
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import { isFenced } from '../../base/node-fence.ts'
@@ -14,22 +15,29 @@ import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { StaleCause } from '../../replica/host/log-conflicts.ts'
 import { writeAdvice } from '../../storage/advice-file.ts'
 import { KnownPeers } from '../control/known-peers.ts'
-import type { RebuildStatus } from '../monitoring/node-status.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
+import type { PeerOptions } from './discover-cluster.ts'
+import type { ExchangeNode } from './process-exchange.ts'
 import { addressText, askAddresses, type ProcessList, withoutAddresses } from './process-exchange.ts'
+import type { RebuildStatus } from './rebuild-record.ts'
 import { DATA_EVIDENCE, REBUILD_FILE, type RebuildRecord, readRebuildRecord } from './rebuild-record.ts'
 
 const EVIDENCE_POLL_MS = 5_000
 
+type DirectoryNode = ExchangeNode &
+  Pick<LocalNode, 'identity' | 'clusterId' | 'self' | 'failure' | 'isStopping' | 'fail'> & {
+    readonly options: PeerOptions
+  }
+
 export class StaleDirectory {
-  readonly #node: NodeContext
+  readonly #node: DirectoryNode
   /** The last rebuild of this node, until the operator deletes the quarantined data. */
   #rebuild: RebuildRecord | null = null
   #recalled: readonly Address[] = []
   #evidenceWatch: Timer | null = null
   #markingStale: Promise<StorageError> | null = null
 
-  constructor(node: NodeContext) {
+  constructor(node: DirectoryNode) {
     this.#node = node
   }
 

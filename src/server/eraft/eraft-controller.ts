@@ -10,8 +10,8 @@ import type { ClusterCommand, ClusterReply, Configuration } from '../../cluster/
 import type { PlacingChange } from '../../cluster/slow-disks.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import type { ControlRouter } from '../control/control-machine.ts'
 import { askCluster } from '../control/placement-control.ts'
+import type { ControlRouter } from '../routing/routers.ts'
 import {
   type Config,
   ConfigOp,

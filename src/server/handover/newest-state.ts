@@ -14,11 +14,10 @@ import type { Watermark, WriterRecord } from '../../storage/backup/writer-record
 import { backupError } from '../../storage/objects/backup-error.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { firstNeeded, isBefore, type RestorePlan } from '../archive/replay-plan.ts'
-import { findOrphanedArchives } from '../backup/expire-predecessors.ts'
 import { describeChoices } from '../backup/lineage.ts'
 import { findSkippedArchive, findUnreadableManifests } from '../backup/plan-damage.ts'
 import { planHistory } from '../backup/plan-history.ts'
-import { type Family, headsOf, readFamily } from '../backup/succession.ts'
+import { type Family, findOrphanedArchives, headsOf, readFamily } from '../backup/succession.ts'
 
 export const MANUAL = 'docs/guide/without-a-volume.md'
 /** Each backup that is tried as the base of a replay costs a search of the archive. */

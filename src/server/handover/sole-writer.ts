@@ -5,6 +5,7 @@
  * Failure model: the lease is released only after the archive has every write. If that fails, the lease expires instead, and the successor
  * proceeds as after a crash.
  */
+
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { sleep } from '../../env/clock.ts'
 import { randomHex } from '../../env/random.ts'
@@ -12,10 +13,10 @@ import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { Watermark } from '../../storage/backup/writer-record.ts'
 import type { Archiver, RestorablePoint } from '../archive/archiver.ts'
 import type { BackupService } from '../backup/backup-service.ts'
+import { recoverGroupCommand } from '../backup/restore-node.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import { ROW_ID_GAP } from '../control/skip-ids.ts'
-import { recoverGroupCommand } from '../quorum-loss/forced-entries.ts'
 import { failureError } from '../routing/operation.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
 import { submitControl } from '../wiring/submit-control.ts'
 import { writeMarker } from './directory-marker.ts'
 import { joinError, LeaseGate } from './lease-gate.ts'
@@ -31,8 +32,10 @@ const WATERMARK_MS = 5_000
 /** The approximate size of a command in the log. */
 const COMMAND_BYTES = 64
 
+type WriterNode = Pick<LocalNode, 'world' | 'cluster' | 'host' | 'routers' | 'failure' | 'dataGroups'>
+
 export type WriterParts = {
-  readonly node: NodeContext
+  readonly node: WriterNode
   readonly takeover: Takeover
   readonly archiver: Archiver
   readonly backups: BackupService

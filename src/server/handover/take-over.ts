@@ -7,11 +7,11 @@
  */
 
 import { storageError } from '../../base/errors/errors.ts'
+import type { HistoryParent } from '../../base/history-parent.ts'
 import type { NodeId } from '../../base/ids.ts'
 import type { Disk } from '../../env/disk.ts'
 import { randomHex } from '../../env/random.ts'
 import { JobLease } from '../../storage/backup/job-lease.ts'
-import type { HistoryParent } from '../../storage/backup/manifest.ts'
 import { manifestsOf } from '../../storage/backup/retention.ts'
 import { readWriter, type WriterRecord } from '../../storage/backup/writer-record.ts'
 import { readIdentity, refuseUnlessEmpty } from '../../storage/identity.ts'

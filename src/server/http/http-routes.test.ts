@@ -8,7 +8,8 @@ import type { HttpRequest, HttpResponse } from '../../env/http.ts'
 import { HealthHistory, healthOf } from '../monitoring/health.ts'
 import type { Measurements } from '../monitoring/measurements.ts'
 import { renderMetrics } from '../monitoring/metrics-text.ts'
-import type { LocalReplicaStatus, NodeStatus, StorageFault } from '../monitoring/node-status.ts'
+import type { LocalReplicaStatus, NodeStatus } from '../monitoring/node-status.ts'
+import type { StorageFault } from '../monitoring/storage-status.ts'
 import { makeHttpRoutes } from './http-routes.ts'
 
 type Asking = {

@@ -15,6 +15,7 @@ import type { BackupStatus } from '../backup/backup-status.ts'
 import type { BalanceStatus } from '../balance/balance-status.ts'
 import type { CollectionCounts } from '../collections/catalog-copy.ts'
 import type { Warmth } from '../collections/warmth/warmth.ts'
+import type { RebuildStatus } from '../discovery/rebuild-record.ts'
 import type { MoveProgress } from '../moves/move-progress-tracker.ts'
 import { countKeys } from '../redis/count-keys.ts'
 import type { Role } from '../roles.ts'
@@ -27,7 +28,6 @@ import type {
   NodeState,
   NodeStatus,
   NodeSummary,
-  RebuildStatus,
   ReplicaStatus,
   UnreadyReplica,
 } from './node-status.ts'

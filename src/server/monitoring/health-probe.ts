@@ -7,12 +7,13 @@
  *
  * All probes share one check per group, so neither many clients nor a stalled group make the checks pile up.
  */
+
 import { storageError } from '../../base/errors/errors.ts'
 import type { HealthReport } from '../../base/health-report.ts'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
 import { soleGroup } from '../../cluster/catalog.ts'
 import { sleep } from '../../env/clock.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import { hasReached } from './catch-up.ts'
 import type { Readiness } from './readiness.ts'
 
@@ -25,15 +26,20 @@ const READ = { isWrite: false, bytes: 64, lane: null } as const
 /** A group that does not own this key answers with a redirection, which shows just as well that it serves reads. */
 const KEY_READ = { kind: 'client', args: ['exists', 'holdfast:probe'], session: null } as const
 
+type ProbedNode = Pick<
+  LocalNode,
+  'world' | 'cluster' | 'host' | 'routers' | 'isStopping' | 'groupHere' | 'dataGroups'
+>
+
 type Check = { readonly startedMs: number; readonly isServed: Promise<boolean> }
 
 export class HealthProbe {
-  readonly #node: NodeContext
+  readonly #node: ProbedNode
   readonly #readiness: Readiness
   readonly #checks = new Map<GroupId, Check>()
   #healthy: { readonly startedMs: number; readonly report: HealthReport } | null = null
 
-  constructor(node: NodeContext, readiness: Readiness) {
+  constructor(node: ProbedNode, readiness: Readiness) {
     this.#node = node
     this.#readiness = readiness
   }

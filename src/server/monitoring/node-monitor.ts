@@ -5,10 +5,12 @@
 
 import assert from 'node:assert/strict'
 import type { Clock, Timer } from '../../env/clock.ts'
+import type { HttpClient } from '../../env/http.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { AlertMonitor, type AlertStatus } from '../alerts/alert-monitor.ts'
+import type { AlertThresholds } from '../alerts/alert-thresholds.ts'
 import { AlertWebhook } from '../alerts/alert-webhook.ts'
-import type { NodeOptions, World } from '../node-options.ts'
+import type { LocalWorld } from '../control/local-node.ts'
 import { HealthHistory, healthOf } from './health.ts'
 import type { Measurements } from './measurements.ts'
 import type { Metric } from './metrics-text.ts'
@@ -17,7 +19,13 @@ import type { DatedHealth, NodeStatus } from './node-status.ts'
 
 export const POLL_MS = 5_000
 
-export type MonitorOptions = Pick<NodeOptions, 'processMetrics' | 'alertWebhook' | 'alertThresholds'>
+export type MonitorOptions = {
+  readonly processMetrics?: () => readonly Metric[]
+  readonly alertWebhook?: string | null
+  readonly alertThresholds?: AlertThresholds
+}
+
+type MonitorWorld = Pick<LocalWorld, 'clock' | 'random' | 'logger'> & { readonly http?: HttpClient }
 
 export class NodeMonitor {
   readonly #clock: Clock
@@ -31,7 +39,7 @@ export class NodeMonitor {
   #timer: Timer | null = null
 
   constructor(
-    world: Pick<World, 'clock' | 'random' | 'logger' | 'http'>,
+    world: MonitorWorld,
     options: MonitorOptions,
     measurements: Measurements,
     nodeId: string,
@@ -95,7 +103,7 @@ export class NodeMonitor {
 }
 
 function makeWebhook(
-  world: Pick<World, 'clock' | 'random' | 'logger' | 'http'>,
+  world: MonitorWorld,
   { alertWebhook }: MonitorOptions,
   nodeId: string,
 ): AlertWebhook | null {

@@ -13,18 +13,19 @@ import type { ReportedMove } from '../../cluster/catalog.ts'
 import type { CopyRateStatus } from '../../cluster/copy-rate.ts'
 import type { SearchKernel } from '../../env/nearest-index.ts'
 import type { Address } from '../../env/network.ts'
-import type { StaleCause } from '../../replica/host/log-conflicts.ts'
 import type { ForeignPeer } from '../../replica/transport/foreign-peers.ts'
 import type { AlertStatus } from '../alerts/alert-monitor.ts'
 import type { BackupStatus } from '../backup/backup-status.ts'
 import type { BalanceStatus } from '../balance/balance-status.ts'
 import type { Warmth } from '../collections/warmth/warmth.ts'
+import type { RebuildStatus } from '../discovery/rebuild-record.ts'
 import type { MoveProgress } from '../moves/move-progress-tracker.ts'
 import type { Role } from '../roles.ts'
 import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
 import type { Metric } from './metrics-text.ts'
 import type { ReplicaRecoveryStatus } from './recovery-progress.ts'
 import type { ReplicaMoveStatus } from './replica-move-progress.ts'
+import type { StorageState, StorageStatus } from './storage-status.ts'
 
 export type PartHealth = {
   /** The name of the part, such as `disk`, `memory`, `log` or `group 1`. */
@@ -108,13 +109,6 @@ export type NodeStatus = {
 /** Whether the status comes from a release before the previous one, and may therefore lack fields. Release 0.1 reports no `upgrade`. */
 export function isFromOldRelease({ upgrade }: Partial<NodeStatus>): boolean {
   return (upgrade?.supported.max ?? 1) < CLUSTER_VERSION_MIN
-}
-
-export type RebuildStatus = {
-  readonly cause: StaleCause
-  readonly reason: string
-  /** Unix time. */
-  readonly detectedMs: number
 }
 
 export type UnreadyReplica = {
@@ -202,81 +196,6 @@ export type LocalReplicaStatus = {
   readonly healthy: boolean
   /** Why the replica is unhealthy; null if it is healthy. */
   readonly reason: string | null
-}
-
-export type StorageState = 'healthy' | 'degraded' | 'needs-operator'
-
-/** A fault that keeps a part of the node from writing, or makes its data untrustworthy. */
-export type StorageFault = {
-  /** The affected part, such as `log`, `group 1` or `disk`. */
-  readonly part: string
-  readonly code: number
-  readonly name: ErrorName
-  readonly message: string
-  /** The remedy. */
-  readonly hint: string
-  /** The node retries automatically, or waits for data from its peers. */
-  readonly healsByItself: boolean
-  /** The number of failed recovery attempts. */
-  readonly attempts: number
-  /** Peers are restoring the replica, and that has recently made progress. */
-  readonly isProgressing?: true
-}
-
-/** Corruption that a scrub found. */
-export type ScrubFinding = {
-  readonly atMs: number
-  /** The corrupt part, such as `identity`, `log` or `engine 1`. */
-  readonly part: string
-  readonly what: string
-  /**
-   * `replacing`: a copy from the leader replaces the data. `only-copy`: the readable data is copied to a new
-   * engine; if any is lost, an operator must intervene.
-   */
-  readonly fate: 'repaired' | 'replacing' | 'only-copy'
-}
-
-export type ScrubStatus = {
-  /** The part being scrubbed; null while the scrubber is idle. */
-  readonly part: string | null
-  /** The bytes scrubbed since the node started. */
-  readonly bytes: number
-  /** All data has been scrubbed at or after this time, in Unix milliseconds; null before the first full pass. */
-  readonly lastPassMs: number | null
-  /** The number of corruptions found since the node started. */
-  readonly found: number
-  /** The most recent findings. */
-  readonly findings: readonly ScrubFinding[]
-}
-
-export type StorageStatus = {
-  readonly state: StorageState
-  /** The worst fault in one line; null if storage is healthy. */
-  readonly reason: string | null
-  readonly troubles: readonly StorageFault[]
-  /** Loaded collections and the reserve for their indexes. Inserts are refused at the budget. */
-  readonly collectionMemory?: { readonly usedBytes: number; readonly budgetBytes: number }
-  /** The memory that running calls hold, that waiting calls have asked for, and that calls may hold together. */
-  readonly workingMemory?: {
-    readonly leasedBytes: number
-    readonly waitingBytes: number
-    readonly limitBytes: number
-  }
-  readonly logBytes: number
-  /** The size of the directory `log-history`. */
-  readonly logHistoryBytes: number
-  readonly freeBytes: number
-  /** Free space beyond the space budget, plus the log history, which gives way to writes. Zero while the disk is full. */
-  readonly availableBytes: number
-  readonly totalBytes: number
-  readonly freeInodes: number
-  readonly totalInodes: number
-  readonly syncs: number
-  /** Recent WAL syncs. Null before the first. */
-  readonly syncLatency: DurationSummary | null
-  /** The disk is hung, or much slower than those of the peers. */
-  readonly slowDisk: boolean
-  readonly scrub: ScrubStatus
 }
 
 export type ClientStatus = {

@@ -10,6 +10,7 @@
  *
  * `holdfast cluster can-stop` makes none of these exceptions.
  */
+
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import { assignedReplicas } from '../../cluster/replica-moves.ts'
@@ -17,7 +18,7 @@ import { groupsOf } from '../../cluster/replicas.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import { CatchUp } from './catch-up.ts'
 import type { UnreadyReplica } from './node-status.ts'
 import { SharedLag } from './shared-lag.ts'
@@ -28,8 +29,15 @@ const CATCH_UP_MS_MIN = 1_000
 const CATCH_UP_ELECTION_TIMEOUTS = 4
 const NOT_CAUGHT_UP = 'the replica has not caught up with the leader'
 
+type ReadinessNode = Pick<
+  LocalNode,
+  'world' | 'self' | 'cluster' | 'transport' | 'host' | 'control' | 'groupHere'
+> & {
+  readonly options: { readonly electionTimeoutMs: number }
+}
+
 export class Readiness {
-  readonly #node: NodeContext
+  readonly #node: ReadinessNode
   readonly #sharedLag: SharedLag
   /** Keyed by replica object, so that a reopened replica starts again as not caught up. */
   readonly #catchUps = new WeakMap<AnyGroup, CatchUp>()
@@ -37,7 +45,7 @@ export class Readiness {
   #counted: ReadonlySet<GroupId> | null = null
   #timer: Timer | null = null
 
-  constructor(node: NodeContext) {
+  constructor(node: ReadinessNode) {
     this.#node = node
     this.#sharedLag = new SharedLag(node)
   }

@@ -7,13 +7,16 @@
  *
  * Failure model: a node that no peer answers becomes unready, because its own network may be the cause of its lag.
  */
+
 import type { ReplicaId } from '../../base/ids.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import { type ReportOutcome, requestReport } from '../dashboard/node-reports.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
 
 const ASK_MS = 500
 /** Long enough for a starved peer to miss two requests. */
 const SILENCE_MS_MAX = 5_000
+
+type LaggingNode = Pick<LocalNode, 'world' | 'self' | 'cluster' | 'transport'>
 
 /** One uninterrupted period in which lag is the node's only reason to be unready. */
 type Period = {
@@ -23,11 +26,11 @@ type Period = {
 }
 
 export class SharedLag {
-  readonly #node: NodeContext
+  readonly #node: LaggingNode
   #wasReady = false
   #period: Period | null = null
 
-  constructor(node: NodeContext) {
+  constructor(node: LaggingNode) {
     this.#node = node
   }
 

@@ -1,5 +1,6 @@
 /** The storage faults of a node by part, and whether each heals by itself (docs/internals/design/storage-failures.md). */
 
+import type { ErrorName } from '../../base/errors/error-catalogue.ts'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import type { GroupId } from '../../base/ids.ts'
 import type { DurationSummary } from '../../base/recent-durations.ts'
@@ -10,8 +11,57 @@ import { errorOf } from '../../replica/health/replica-health.ts'
 import { reportRepair } from '../../replica/log/repair-report.ts'
 import type { ReopenStatus } from '../../replica/repair/reopen-scheduler.ts'
 import type { LogMetrics } from '../../storage/log/shared-log.ts'
+import type { ScrubStatus } from '../scrub/scrub-status.ts'
 import type { RowAdmission } from '../space/row-admission.ts'
-import type { ScrubStatus, StorageFault, StorageStatus } from './node-status.ts'
+
+export type StorageState = 'healthy' | 'degraded' | 'needs-operator'
+
+/** A fault that keeps a part of the node from writing, or makes its data untrustworthy. */
+export type StorageFault = {
+  /** The affected part, such as `log`, `group 1` or `disk`. */
+  readonly part: string
+  readonly code: number
+  readonly name: ErrorName
+  readonly message: string
+  /** The remedy. */
+  readonly hint: string
+  /** The node retries automatically, or waits for data from its peers. */
+  readonly healsByItself: boolean
+  /** The number of failed recovery attempts. */
+  readonly attempts: number
+  /** Peers are restoring the replica, and that has recently made progress. */
+  readonly isProgressing?: true
+}
+
+export type StorageStatus = {
+  readonly state: StorageState
+  /** The worst fault in one line; null if storage is healthy. */
+  readonly reason: string | null
+  readonly troubles: readonly StorageFault[]
+  /** Loaded collections and the reserve for their indexes. Inserts are refused at the budget. */
+  readonly collectionMemory?: { readonly usedBytes: number; readonly budgetBytes: number }
+  /** The memory that running calls hold, that waiting calls have asked for, and that calls may hold together. */
+  readonly workingMemory?: {
+    readonly leasedBytes: number
+    readonly waitingBytes: number
+    readonly limitBytes: number
+  }
+  readonly logBytes: number
+  /** The size of the directory `log-history`. */
+  readonly logHistoryBytes: number
+  readonly freeBytes: number
+  /** Free space beyond the space budget, plus the log history, which gives way to writes. Zero while the disk is full. */
+  readonly availableBytes: number
+  readonly totalBytes: number
+  readonly freeInodes: number
+  readonly totalInodes: number
+  readonly syncs: number
+  /** Recent WAL syncs. Null before the first. */
+  readonly syncLatency: DurationSummary | null
+  /** The disk is hung, or much slower than those of the peers. */
+  readonly slowDisk: boolean
+  readonly scrub: ScrubStatus
+}
 
 export type StorageSources = {
   readonly groups: ReadonlyMap<GroupId, AnyGroup>

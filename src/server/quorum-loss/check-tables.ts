@@ -2,6 +2,7 @@
  * Compares the catalog of tables with the state from which each group continues
  * (docs/internals/design/quorum-recovery.md#tables). It changes nothing, and needs no quorum.
  */
+
 import { serialOf, slotOfShard } from '../../base/buckets.ts'
 import { toWallMs } from '../../base/clock-offset.ts'
 import { storageError } from '../../base/errors/errors.ts'
@@ -13,12 +14,12 @@ import type { MarkSubject } from '../../collections/catalog/row-marks.ts'
 import { EMPTY_HEAD, type ShardName, shardId } from '../../collections/shard/shard-records.ts'
 import { parseFence } from '../../collections/shard/write-fence.ts'
 import { TOLERANCE_MS } from '../../replica/transport/cluster-clock.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
 import { type LiveReplica, rankIntact } from './choose-survivor.ts'
 import { type RecoveryPlan, replicasOf } from './plan-recovery.ts'
 import type { AgentReply, AgentRequest, RecoveryAgent } from './recovery-agent.ts'
 import { type Journal, shardsIn } from './recovery-summary.ts'
 import type { TableCatalog } from './replica-report.ts'
+import type { RestoringNode } from './restore-lost-group.ts'
 import { withRestoredState } from './restore-lost-group.ts'
 import type { GroupState, ShardFacts, ShardPage } from './shard-facts.ts'
 import { answerFromState, type StateRequest } from './state-requests.ts'
@@ -54,13 +55,13 @@ type Holder = {
 }
 
 export class TableCheck {
-  readonly #node: NodeContext
+  readonly #node: RestoringNode
   readonly #agent: RecoveryAgent
   readonly #plan: RecoveryPlan
   readonly #placement: Catalog
   readonly #control: LiveReplica
 
-  constructor(node: NodeContext, agent: RecoveryAgent, plan: RecoveryPlan) {
+  constructor(node: RestoringNode, agent: RecoveryAgent, plan: RecoveryPlan) {
     this.#node = node
     this.#agent = agent
     this.#plan = plan

@@ -41,10 +41,11 @@ import {
 import { drawClusterId, readIdentity, writeIdentity } from '../../storage/identity.ts'
 import { openSharedLog } from '../../storage/log/open-shared-log.ts'
 import type { LogRecord, RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
+import { recoverGroupCommand } from '../backup/restore-node.ts'
 import { predictCatalog } from '../control/predict-catalog.ts'
 import { refuseLostLog } from '../lost-log.ts'
 import { makeMachines, newestVersionOf } from '../machines.ts'
-import { type ForcedCommand, forcedPayloads, recoverGroupCommand } from './forced-entries.ts'
+import { type ForcedCommand, forcedPayloads } from './forced-entries.ts'
 
 export type SurvivorWorld = {
   readonly disk: Disk

@@ -3,19 +3,10 @@ import type { HasClockOffset } from '../../base/clock-offset.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type { Machine } from '../../base/machine.ts'
 import type { KvCommand } from '../../kv/command.ts'
-import type { RecoverGroup } from '../../kv/slots/recover-group.ts'
 import { encodePayload } from '../../replica/log/entry-payload.ts'
-import { revisionFloor } from '../backup/restore-node.ts'
 import type { ControlCommand } from '../control/control-machine.ts'
 
 export type ForcedCommand = ControlCommand | KvCommand
-
-export function recoverGroupCommand(
-  nowMs: number,
-  slots: Pick<RecoverGroup, 'disowned' | 'founded'> = { disowned: [], founded: [] },
-): RecoverGroup {
-  return { kind: 'recoverGroup', revision: revisionFloor(nowMs), ...slots }
-}
 
 /**
  * The payloads of the entries that carry `commands`, followed by `padding` entries without effect. The cluster must be at

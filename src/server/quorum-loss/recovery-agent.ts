@@ -5,6 +5,7 @@
  * Two coordinators could choose different survivors for one group. A node therefore accepts only a fence with a higher attempt
  * number than it has seen, and changes a replica only for the latest attempt.
  */
+
 import { toStorageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import {
@@ -24,7 +25,8 @@ import { writeJson } from '../../cluster/cluster-machine.ts'
 import { clockOffsetOf, logicalNowMs } from '../../env/clock.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../replica/transport/timed-request.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
+import type { FenceKeeper } from './fence-keeper.ts'
 import { type ForcedCommand, forcedPayloads } from './forced-entries.ts'
 import {
   defectOf,
@@ -37,6 +39,22 @@ import {
 } from './replica-report.ts'
 import { stateOfReplica } from './shard-facts.ts'
 import { answerFromState, type StateReply, type StateRequest } from './state-requests.ts'
+
+export type AgentNode = Pick<
+  LocalNode,
+  | 'world'
+  | 'identity'
+  | 'self'
+  | 'cluster'
+  | 'machines'
+  | 'transport'
+  | 'host'
+  | 'control'
+  | 'isStopping'
+  | 'groupHere'
+> & {
+  readonly fence: FenceKeeper
+}
 
 type ForceRequest = {
   readonly kind: 'force'
@@ -109,9 +127,9 @@ const REPLY_SHAPE = anyOf([
 ])
 
 export class RecoveryAgent {
-  readonly #node: NodeContext
+  readonly #node: AgentNode
 
-  constructor(node: NodeContext) {
+  constructor(node: AgentNode) {
     this.#node = node
     node.transport.handle(RequestKind.recovery, (from, body, respond) => {
       const request = readJson(body, REQUEST_SHAPE) as AgentRequest

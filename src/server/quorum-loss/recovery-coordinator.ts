@@ -7,6 +7,7 @@
  *
  * Failure model: the coordinator stores nothing. Each step leaves a state from which any live node can plan and finish the rest.
  */
+
 import { StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import { isFenced } from '../../base/node-fence.ts'
@@ -17,16 +18,19 @@ import { restoreEngineName } from '../../replica/lifecycle/open-group.ts'
 import { manifestObject } from '../../storage/backup/backup-objects.ts'
 import { type Damage, damageOf } from '../../storage/backup/proof-record.ts'
 import type { RestorePlan } from '../archive/replay-plan.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import { recoverGroupCommand } from '../backup/restore-node.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import { submitControl } from '../wiring/submit-control.ts'
 import { relaxTables } from './accept-loss.ts'
 import { TableCheck, type TableConflict } from './check-tables.ts'
 import type { LiveReplica, RecoveryRefusal } from './choose-survivor.ts'
-import { type ForcedCommand, recoverGroupCommand } from './forced-entries.ts'
+import { type ForcedCommand } from './forced-entries.ts'
 import { type LostGroup, planRecovery, type RecoveryPlan, type RefusedPlan } from './plan-recovery.ts'
+import type { AgentNode } from './recovery-agent.ts'
 import { type AgentRequest, PADDING_MAX, RecoveryAgent } from './recovery-agent.ts'
 import { fullName, type RecoveryProgress, type RecoverySummary, summarizeGroups } from './recovery-summary.ts'
 import { lastOf, type ReplicaReport, type TableCatalog } from './replica-report.ts'
+import type { RestoringNode } from './restore-lost-group.ts'
 import {
   findNewestState,
   installLostGroup,
@@ -46,11 +50,13 @@ const POLL_MS = 50
 /** How long a step may wait for a group, which may first have to apply a long log. */
 const STEP_TIMEOUT_MS = 120_000
 
+type CoordinatorNode = AgentNode & RestoringNode & Pick<LocalNode, 'routers'>
+
 type Run = { -readonly [Key in keyof RecoveryProgress]: RecoveryProgress[Key] } & { hasFenced: boolean }
 type Sources = { readonly backups: Map<GroupId, RestorePlan>; readonly refusals: RecoveryRefusal[] }
 
 export class RecoveryCoordinator {
-  readonly #node: NodeContext
+  readonly #node: CoordinatorNode
   readonly #tables: Tables
   readonly #agent: RecoveryAgent
   /** The damage that this node's recoveries have met in backups, until one of them succeeds. */
@@ -58,7 +64,7 @@ export class RecoveryCoordinator {
   #run: Run | null = null
   #running: Promise<void> | null = null
 
-  constructor(node: NodeContext, tables: Tables) {
+  constructor(node: CoordinatorNode, tables: Tables) {
     this.#node = node
     this.#tables = tables
     this.#agent = new RecoveryAgent(node)

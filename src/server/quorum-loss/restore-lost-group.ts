@@ -5,9 +5,11 @@
  * Failure model: the state is loaded into a scratch engine, which the next start deletes. Once installed, it is a replica without
  * voters: it serves nothing, and a repeated recovery finds it as the group's survivor.
  */
+
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
 import type { EngineStore } from '../../env/engine.ts'
+import type { ProcessMemory } from '../../env/memory.ts'
 import { encodeMembership } from '../../raft/membership-codec.ts'
 import {
   groupEngineName,
@@ -24,17 +26,23 @@ import { type Damage, damageByBackup, NO_PROOF, readProof } from '../../storage/
 import { manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 import { planRestore, type RestorePlan } from '../archive/replay-plan.ts'
+import type { BackupOptions, BackupWorld } from '../backup/backup-options.ts'
 import { revisionChange } from '../backup/restore-node.ts'
 import { RestoredState, type RestoreProgress } from '../backup/restored-state.ts'
 import { refuseNewerBackup } from '../backup/saved-state.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import type { RecoveryRefusal } from './choose-survivor.ts'
 import { MOVE_RECORDS, peekControl, type ReplicaReport, takenMovesIn } from './replica-report.ts'
 import type { GroupState } from './shard-facts.ts'
 
+export type RestoringNode = Pick<LocalNode, 'world' | 'clusterId' | 'host' | 'groupHere'> & {
+  readonly world: { readonly backups?: BackupWorld }
+  readonly options: { readonly backup?: BackupOptions; readonly memory?: ProcessMemory }
+}
+
 /** Runs `work` with the backups at `url`. */
 export async function withBackups<Result>(
-  { world, options }: NodeContext,
+  { world, options }: RestoringNode,
   url: string,
   work: (source: RunSource) => Promise<Result>,
 ): Promise<Result> {
@@ -55,7 +63,7 @@ export async function withBackups<Result>(
  * backups in which the group's objects are damaged, according to the proof record or to `found`.
  */
 export async function findNewestState(
-  node: NodeContext,
+  node: RestoringNode,
   source: RunSource,
   group: GroupId,
   found: readonly Damage[],
@@ -115,7 +123,7 @@ export function losesNothing(plan: RestorePlan, other: RestorePlan): boolean {
 
 /** Loads the group's state into its scratch engine, and describes it as a replica. `onProgress` may throw to cancel. */
 export async function loadLostGroup(
-  { world, options }: NodeContext,
+  { world, options }: RestoringNode,
   source: RunSource,
   group: GroupId,
   { manifest, replay }: RestorePlan,
@@ -161,7 +169,7 @@ export async function loadLostGroup(
 
 /** Runs `read` on the scratch engine that `loadLostGroup` has filled. */
 export async function withRestoredState<Result>(
-  { world }: NodeContext,
+  { world }: RestoringNode,
   group: GroupId,
   read: (state: GroupState) => Promise<Result>,
 ): Promise<Result> {
@@ -181,7 +189,10 @@ export async function withRestoredState<Result>(
 }
 
 /** Makes the scratch engine this node's replica of the group. The node must have no other. */
-export async function installLostGroup({ host }: NodeContext, { group, base }: ReplicaReport): Promise<void> {
+export async function installLostGroup(
+  { host }: RestoringNode,
+  { group, base }: ReplicaReport,
+): Promise<void> {
   assert(host !== null)
   await host.adopt(restoreEngineName(group), {
     group,

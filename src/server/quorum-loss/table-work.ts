@@ -1,4 +1,5 @@
 /** Ends or repeats the background work on tables whose progress a data group has lost with its newest entries. */
+
 import type { GroupId } from '../../base/ids.ts'
 import type { Catalog } from '../../cluster/catalog.ts'
 import { isActive } from '../../collections/jobs/job.ts'
@@ -6,7 +7,7 @@ import { parseDropped, parseHeadReply, ShardStep } from '../../collections/shard
 import { shardId } from '../../collections/shard/shard-records.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
 import { requestShardErasure } from '../collections/compaction/merge-record.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import { submitControl } from '../wiring/submit-control.ts'
 import type { TableConflict } from './check-tables.ts'
 import { shardsIn } from './recovery-summary.ts'
@@ -20,7 +21,7 @@ export type Tables = Pick<CollectionService, 'catalog' | 'router'>
  * a table without those that a lost group no longer has.
  */
 export async function cancelTableCopies(
-  { routers }: NodeContext,
+  { routers }: Pick<LocalNode, 'routers'>,
   { catalog }: Tables,
 ): Promise<readonly string[]> {
   const cancelled: string[] = []

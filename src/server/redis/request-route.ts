@@ -16,7 +16,13 @@ import { parseCursor, parseScanOptions } from '../../kv/keyspace/scan.ts'
 import { scanPositionOfSlot } from '../../kv/record-keys.ts'
 import { type ErrorReply, error, isError, OK, type Reply } from '../../kv/reply.ts'
 import { slotOf } from '../../kv/slot.ts'
-import { isAboutAllKeys, isScan, slotOfCursor, slotsOfCommand } from '../../kv/slots/command-slots.ts'
+import {
+  CROSS_SLOT,
+  isAboutAllKeys,
+  isScan,
+  slotOfCursor,
+  slotsOfCommand,
+} from '../../kv/slots/command-slots.ts'
 import { OF_SLOTS, SLOTS_ARE_ELSEWHERE } from '../../kv/slots/out-of-scope.ts'
 import { formatSlots } from '../../kv/slots/scope.ts'
 import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
@@ -39,8 +45,6 @@ const MERGES: ReadonlyMap<string, Merge> = new Map<string, Merge>([
   ['keys', (replies) => replies.flat() as readonly Reply[]],
   ['randomkey', pickOne],
 ])
-
-export const CROSS_SLOT = error("CROSSSLOT Keys in request don't hash to the same slot")
 
 /** Null: no group serves a slot of the request. */
 export function routeOf(catalog: Catalog, request: DataRequest): RequestRoute | null {

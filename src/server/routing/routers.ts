@@ -13,7 +13,7 @@ import { withValueLimit } from '../../kv/value-limit.ts'
 import type { Group } from '../../replica/group/group.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
-import type { ControlCommand, ControlReply, ControlRouter } from '../control/control-machine.ts'
+import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
 import type { Machines } from '../machines.ts'
 import { isStartupCommand } from '../upgrade/command-versions.ts'
 import { versionGate } from '../upgrade/version-gate.ts'
@@ -24,6 +24,8 @@ import { LeaderQueries } from './leader-queries.ts'
 import { PendingWrites } from './pending-writes.ts'
 import { ProposalSender } from './proposal-sender.ts'
 import type { RetryPolicy } from './retry-policy.ts'
+
+export type ControlRouter = GroupRouter<ControlCommand, ControlReply>
 
 export type RoutersOptions = {
   readonly world: { readonly clock: Clock; readonly random: Random }

@@ -6,7 +6,7 @@ import type { GroupHost } from '../../replica/host/group-host.ts'
 import { scrubLog } from '../../replica/repair/scrub-log.ts'
 import { type Identity, repairIdentity } from '../../storage/identity.ts'
 import type { Pace, SharedLog } from '../../storage/log/shared-log.ts'
-import type { ScrubFinding } from '../monitoring/node-status.ts'
+import type { ScrubFinding } from './scrub-status.ts'
 
 export type FoundCorruption = Pick<ScrubFinding, 'what' | 'fate'>
 

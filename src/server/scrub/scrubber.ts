@@ -12,9 +12,9 @@ import type { Clock, Timer } from '../../env/clock.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
-import type { ScrubFinding, ScrubStatus } from '../monitoring/node-status.ts'
 import { ScrubPace } from './scrub-pace.ts'
 import type { ScrubPart } from './scrub-parts.ts'
+import type { ScrubFinding, ScrubStatus } from './scrub-status.ts'
 
 export const SCRUB_FILE = 'scrub.json'
 

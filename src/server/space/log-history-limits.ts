@@ -1,10 +1,13 @@
 /** Derives the budget of the log history from a measurement of the disk and from the node's replicas. */
+
+import type { EngineSpace } from '../../env/engine-space.ts'
 import { isOnlyMember } from '../../replica/common/leadership.ts'
 import { groupEngineName } from '../../replica/lifecycle/open-group.ts'
 import type { HistoryBudget } from '../../storage/history/history-budget.ts'
 import { planSpace } from '../../storage/space/space-budget.ts'
+import type { LocalNode } from '../control/local-node.ts'
+import type { GroupSettings } from '../node-groups.ts'
 import { groupOptionsOf } from '../node-groups.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
 import type { Measurement } from './disk-budget.ts'
 
 export const DEFAULT_LOG_HISTORY_BYTES = 16 * 1024 * 1024 * 1024
@@ -13,7 +16,12 @@ const DATA_SHARE = 1 / 2
 /** A small group still keeps this multiple of the log's limit, because a snapshot also makes the replica reload its tables. */
 const LOG_FACTOR = 4
 
-export function historyBudgetOf(node: NodeContext, found: Measurement): HistoryBudget {
+export type HistoryNode = Pick<LocalNode, 'groupHere'> & {
+  readonly world: { readonly engineSpace?: EngineSpace }
+  readonly options: GroupSettings & { readonly logHistoryBytesMax?: number }
+}
+
+export function historyBudgetOf(node: HistoryNode, found: Measurement): HistoryBudget {
   const { space, availableBytes, historyBytes, engines } = found
   return {
     // Leave the margin at which writes resume, so that a full disk holds only pinned entries.

@@ -4,28 +4,33 @@ import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import type { MemoryLeases, ReplicationMemory } from '../../base/memory-lease.ts'
 import { collectionWithId } from '../../collections/catalog/collections.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
+import type { Memory, ProcessMemory } from '../../env/memory.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { KvCommand } from '../../kv/command.ts'
 import type { Refusal, SpaceGate } from '../../replica/common/space-gate.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { groupEngineName } from '../../replica/lifecycle/open-group.ts'
 import { LogHistory } from '../../storage/history/log-history.ts'
+import type { SharedLog } from '../../storage/log/shared-log.ts'
 import { planSpace } from '../../storage/space/space-budget.ts'
 import type { CollectionService } from '../collections/collection-service.ts'
 import type { DiskPressure } from '../collections/compaction/shard-compaction.ts'
-import { shardsGainingRows } from '../machines.ts'
+import type { LocalNode } from '../control/local-node.ts'
+import { shardsGainingRows } from '../data-machine.ts'
 import { StorageMonitor } from '../monitoring/storage-monitor.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
 import { FieldErasure } from './field-erasure.ts'
 import { FileCopyFollowUp } from './file-copy-follow-up.ts'
+import type { HistoryNode } from './log-history-limits.ts'
 import { historyBudgetOf } from './log-history-limits.ts'
 import { PeerSpace } from './peer-space.ts'
 import { RowAdmission } from './row-admission.ts'
 import { SpaceReclaimer } from './space-reclaimer.ts'
 import { UnloadedLeader } from './unloaded-leader.ts'
+import type { WorkingMemory } from './working-memory.ts'
 
 const REWRITING: ReadonlySet<ByteString | undefined> = new Set([
   'expire',
@@ -42,11 +47,24 @@ const REWRITING: ReadonlySet<ByteString | undefined> = new Set([
 
 const RECLAIM_INTERVAL_MS = 500
 
+type SpaceNode = HistoryNode &
+  Pick<LocalNode, 'world' | 'identity' | 'transport' | 'host'> & {
+    readonly world: {
+      /** Called after each measurement with the space budget that is left for index files. */
+      readonly onDiskAvailable?: (bytes: number, resumeMarginBytes: number) => void
+    }
+    readonly options: { readonly minFreeBytes: number; readonly memory?: ProcessMemory }
+    readonly log: SharedLog
+    readonly workingMemory: MemoryLeases & ReplicationMemory
+    readonly measuredMemory: WorkingMemory | null
+    measureMemory(): Memory
+  }
+
 export class SpaceService implements SpaceGate, DiskPressure {
   readonly monitor: StorageMonitor
   readonly logHistory: LogHistory
   readonly workingMemory: SpaceGate['workingMemory']
-  readonly #node: NodeContext
+  readonly #node: SpaceNode
   readonly #reclaimer: SpaceReclaimer | null
   readonly #peers: PeerSpace
   readonly #followUp: FileCopyFollowUp
@@ -59,7 +77,7 @@ export class SpaceService implements SpaceGate, DiskPressure {
   #isStarted = false
   #isStopped = false
 
-  constructor(node: NodeContext) {
+  constructor(node: SpaceNode) {
     const { world, options, log } = node
     const { clock, logger, engineSpace } = world
     const groups = (): readonly AnyGroup[] => [...(node.host?.groups.values() ?? [])]

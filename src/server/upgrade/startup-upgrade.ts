@@ -13,9 +13,9 @@ import type { Catalog } from '../../cluster/catalog.ts'
 import { sleep } from '../../env/clock.ts'
 import { lastVersion } from '../../replica/log/entry-payload.ts'
 import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
+import type { LocalNode } from '../control/local-node.ts'
 import { requestReport } from '../dashboard/node-reports.ts'
 import type { NodeStatus } from '../monitoring/node-status.ts'
-import type { NodeContext } from '../wiring/node-context.ts'
 import { type MemberVersions, servesOldVersions } from './upgrade-status.ts'
 import { REPORT } from './version-exchange.ts'
 import { HOLD_FILE } from './version-hold.ts'
@@ -26,12 +26,21 @@ const CHECK_MS = 5
 const POLL_MS = 500
 const WARNING_MS = 5_000
 
+type UpgradingNode = Pick<
+  LocalNode,
+  'world' | 'identity' | 'self' | 'cluster' | 'transport' | 'upgrade' | 'control'
+> & {
+  readonly options: { readonly holdClusterVersion?: number | null }
+  /** Throws if the node has failed or is stopping. */
+  throwIfEnded(): void
+}
+
 export class StartupUpgrade {
-  readonly #node: NodeContext
+  readonly #node: UpgradingNode
   /** The highest version entry in the WAL at startup. It may not be applied, or even committed. */
   #loggedVersion = 1
 
-  constructor(node: NodeContext) {
+  constructor(node: UpgradingNode) {
     this.#node = node
   }
 

@@ -1,16 +1,14 @@
 /** The body of an archive object: each group's Raft entries and state digests (docs/internals/formats/archive.md). */
+
 import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
 import { ByteWriter } from '../../base/byte-writer.ts'
-import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
+import type { StateDigest } from '../../base/log-entry.ts'
 import { type Entry, EntryKind, makeLogIndex, makeTerm, payloadBytes } from '../../base/log-entry.ts'
 import { readGroupId } from '../../base/read-group-id.ts'
 
 /** The maximum encoded size of an entry's term, kind and payload length. */
 const ENTRY_OVERHEAD_BYTES = 16
-
-/** The digest of a group's state after the entry at `index`. */
-export type StateDigest = { readonly index: number; readonly digest: ByteString }
 
 export type GroupLog = {
   readonly group: GroupId

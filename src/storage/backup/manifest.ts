@@ -7,6 +7,7 @@ import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
 import { storageError } from '../../base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
+import type { HistoryParent } from '../../base/history-parent.ts'
 import { GROUP_ID_MAX } from '../../base/ids.ts'
 import {
   findInvalidMember,
@@ -47,15 +48,6 @@ export type GroupBackup = {
   readonly records: number
   /** Oldest first. */
   readonly runs: readonly Run[]
-}
-
-/** The history that another one branched from, when the branch was first recorded, and why. */
-export type HistoryParent = {
-  readonly id: string
-  readonly timeMs: number
-  readonly reason: string
-  /** Set by `restore-if-empty`: the histories that this one replaces, each with the time of its last write before the restore. */
-  readonly replaces?: Readonly<Record<string, number>>
 }
 
 /** Identifies the version of the cluster's history record under which a backup was taken. */

@@ -8,7 +8,7 @@ import { authCommandOf } from '../../ask-node.ts'
 import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../command-context.ts'
 import { createProgressBar, type ProgressBar } from '../../progress-bar.ts'
 import { reportError } from '../../report-error.ts'
-import { counted } from '../../status/render-status.ts'
+import { counted } from '../../show-values.ts'
 import { type OpenedNode, type OpenNodeFlags, openNode } from '../open-node.ts'
 import { type CopyResult, KeyCopier } from './copy-key.ts'
 import {

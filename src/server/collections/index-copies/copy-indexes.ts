@@ -1,47 +1,16 @@
 /**
- * Copies index files into a node's directory or into an object store, and offers those that a manifest lists.
+ * Copies index files into a node's directory.
  *
- * Failure model: a file that cannot be copied is logged and left out, so it fails no backup, snapshot or restore. Only the caller's
+ * Failure model: a file that cannot be copied is logged and left out, so it fails no load or restore. Only the caller's
  * callback can end the work with an error.
  */
 import type { Logger } from '../../../env/logger.ts'
-import { removeRun } from '../../../storage/backup/backup-objects.ts'
-import type { FileUpload } from '../../../storage/backup/create-backup.ts'
-import { indexFilesOf } from '../../../storage/backup/manifest.ts'
-import { checkStored } from '../../../storage/backup/verify-backup.ts'
-import { transferEach, windowsOf } from '../../../storage/objects/pipelining.ts'
-import { type RunSource, verifyRuns } from '../../../storage/objects/run-reader.ts'
-import { readBlocks, type StoredFile, writeBlocks } from '../../../storage/objects/stored-file.ts'
+import { transferEach } from '../../../storage/objects/pipelining.ts'
 import type { IndexDirectory } from './index-directory.ts'
-import {
-  copyableOf,
-  type IndexOffer,
-  type IndexReader,
-  isRecent,
-  positionOf,
-  totalBytes,
-} from './index-offer.ts'
+import { type IndexOffer, totalBytes } from './index-offer.ts'
 
 /** After this many failures in a row, the cause is likely the source or the target, and each further file would wait for a timeout. */
-const FAILURES_MAX = 3
-/** An upload opens this many files at once, so that a delete just after a snapshot does not remove them before their turn. */
-const OPEN_FILES_MAX = 16
-
-/** The index files of a backup or snapshot whose names start with `prefix`. */
-export function storedOffers(
-  source: RunSource,
-  manifest: Parameters<typeof indexFilesOf>[0],
-  prefix = '',
-): IndexOffer[] {
-  const files = indexFilesOf(manifest).filter(({ name }) => name.startsWith(prefix))
-  return copyableOf(files).map(({ name, sizeBytes, run }) => ({
-    name,
-    sizeBytes,
-    window: windowsOf(source.store).downloads,
-    open: async () => ({ name, sizeBytes, blocks: () => readBlocks(source, run), close: async () => {} }),
-  }))
-}
-
+export const FAILURES_MAX = 3
 /** Returns whether all files arrived. `onProgress` takes a share from 0 to 1. To cancel, it throws at that call and at all later ones. */
 export async function installIndexes(
   directory: IndexDirectory,
@@ -73,96 +42,12 @@ export async function installIndexes(
   return installed === offers.length
 }
 
-/** Returns the files for the manifest. A changed file uploads whole, so its predecessor stands in for it while it is recent. */
-export async function uploadIndexes(
-  upload: FileUpload,
-  offers: readonly IndexOffer[],
-  logger: Logger,
-): Promise<StoredFile[]> {
-  const previous = new Map(upload.previous.map((file) => [positionOf(file.name), file]))
-  const { uploads, downloads } = windowsOf(upload.store)
-  const stored = new Map<IndexOffer, StoredFile>()
-  const checkedBytes = (offer: IndexOffer): number => (upload.verifies === 'all' ? offer.sizeBytes : 0)
-  await transferEach(downloads, offers, checkedBytes, async (offer) => {
-    const kept = previous.get(positionOf(offer.name))
-    if (kept !== undefined && isRecent(kept, offer) && (await isStillStored(upload, kept, logger)))
-      stored.set(offer, kept)
-  })
-  const changed = offers.filter((offer) => !stored.has(offer))
-  let failures = 0
-  while (changed.length > 0 && failures < FAILURES_MAX) {
-    const opening = changed.splice(0, OPEN_FILES_MAX).map((offer) =>
-      offer.open().then(
-        (reader) => ({ offer, reader, sizeBytes: reader.sizeBytes }),
-        (error: unknown) => logFailure(logger, offer, error),
-      ),
-    )
-    const opened = (await Promise.all(opening)).filter((file) => file !== null)
-    try {
-      await transferEach(uploads, opened, sizeOf, async ({ offer, reader }) => {
-        if (failures >= FAILURES_MAX) return
-        const file = await uploadFile(upload, reader, logger)
-        failures = file === null ? failures + 1 : 0
-        if (file !== null) stored.set(offer, file)
-      })
-    } finally {
-      await Promise.allSettled(opened.map(({ reader }) => reader.close()))
-    }
-  }
-  return offers.flatMap((offer) => stored.get(offer) ?? [])
-}
-
-function sizeOf({ sizeBytes }: { readonly sizeBytes: number }): number {
+export function sizeOf({ sizeBytes }: { readonly sizeBytes: number }): number {
   return sizeBytes
 }
 
-async function uploadFile(
-  upload: FileUpload,
-  reader: IndexReader,
-  logger: Logger,
-): Promise<StoredFile | null> {
-  const id = upload.nextRunId()
-  try {
-    const run = await writeBlocks({ ...upload, id, isResumed: false }, reader.blocks())
-    if (run === null) return null
-    if (upload.verifies !== 'none') await verifyRuns(upload, [run], upload.beforeChunk)
-    return { name: reader.name, sizeBytes: reader.sizeBytes, run }
-  } catch (error) {
-    // The chunks may have filled the store, and garbage collection runs only after the manifest is written.
-    await removeRun(upload.store, id, new Set()).catch((cause: unknown) =>
-      logger.info('a partly stored index file could not be removed', {
-        file: reader.name,
-        reason: String(cause),
-      }),
-    )
-    await upload.beforeChunk()
-    return logFailure(logger, reader, error)
-  }
-}
-
-/** The garbage collection of an earlier release, in another cluster or in the CLI, removes the runs of index files. */
-async function isStillStored(
-  upload: FileUpload,
-  { name, run }: StoredFile,
-  logger: Logger,
-): Promise<boolean> {
-  await upload.beforeChunk()
-  try {
-    await (upload.verifies === 'all'
-      ? verifyRuns(upload, [run], upload.beforeChunk)
-      : checkStored(upload, run))
-    return true
-  } catch (error) {
-    logger.info('a stored index file is unreadable; uploading it again', {
-      file: name,
-      reason: String(error),
-    })
-    return false
-  }
-}
-
 /** Logging the error itself could raise the corruption alert, although no data is at risk. */
-function logFailure(logger: Logger, { name }: { readonly name: string }, error: unknown): null {
+export function logFailure(logger: Logger, { name }: { readonly name: string }, error: unknown): null {
   logger.warning('an index file could not be copied; a replica without it builds the index', {
     file: name,
     reason: String(error),

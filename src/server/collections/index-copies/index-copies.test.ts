@@ -12,9 +12,10 @@ import type { Clock } from '../../../env/clock.ts'
 import { makeRunId } from '../../../storage/backup/backup-name.ts'
 import type { FileUpload } from '../../../storage/backup/create-backup.ts'
 import { formatIndexFile } from '../view-host/vector-indexes/index-file-name.ts'
-import { installIndexes, storedOffers, uploadIndexes } from './copy-indexes.ts'
+import { installIndexes } from './copy-indexes.ts'
 import { IndexDirectory } from './index-directory.ts'
 import { asOfSequence, type IndexOffer, planCopy } from './index-offer.ts'
+import { storedOffers, uploadIndexes } from './stored-indexes.ts'
 
 const SHARD = '00000000000000070000'
 const POSTINGS = `${SHARD}-0-102-0123456789abcdef.postings`

@@ -8,13 +8,8 @@ import { hybridTime } from '../../../collections/hybrid-time.ts'
 import { restoreJobNotFound } from '../../../collections/request/messages.ts'
 import { RequestError } from '../../../collections/request/request-error.ts'
 import { type Call, callerRights, nameOf, type OfCollection } from '../service/call.ts'
-import {
-  checkName,
-  checkSeconds,
-  collectionNotFound,
-  objectsMissing,
-  type SnapshotRef,
-} from '../snapshots/find-snapshots.ts'
+import { type SnapshotRef } from '../service/snapshot-calls.ts'
+import { checkName, checkSeconds, collectionNotFound, objectsMissing } from '../snapshots/find-snapshots.ts'
 import type { RestoreInfo, RestoreState } from '../snapshots/snapshot-info.ts'
 import { type Method, OK } from './method.ts'
 

@@ -11,10 +11,10 @@ import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '
 import type { OutboxPart } from '../../../kv/outbox/outbox-command.ts'
 import { type ErrorReply, isError, type Reply } from '../../../kv/reply.ts'
 import { SESSION_OVERTAKEN } from '../../../kv/sessions/ordered-session.ts'
+import { CROSS_SLOT } from '../../../kv/slots/command-slots.ts'
 import { isOutOfScope } from '../../../kv/slots/out-of-scope.ts'
 import { type AtomicOutcome, outcomeOfReply } from '../../../kv/transactions/atomic-outcome.ts'
 import { failureOfReply } from '../../redis/failure-reply.ts'
-import { CROSS_SLOT } from '../../redis/request-route.ts'
 import type { ShardRouter } from '../shard-router.ts'
 
 export type AtomicRequest = {

@@ -29,9 +29,9 @@ import type { OutboxRelay } from '../outbox/outbox-relay.ts'
 import type { CommitQueues } from '../queue/commit-queues.ts'
 import type { ShardReader } from '../shard-reader.ts'
 import type { ShardRouter } from '../shard-router.ts'
-import type { SnapshotApi } from '../snapshots/snapshot-api.ts'
 import type { EarlySequences } from './early-sequences.ts'
 import type { RecentReads } from './recent-reads.ts'
+import type { SnapshotCalls } from './snapshot-calls.ts'
 
 export type CollectionParts = {
   readonly clock: Clock
@@ -48,7 +48,7 @@ export type CollectionParts = {
   readonly crossSlotCalls: CrossSlotCalls
   readonly feeds: ShardFeeds
   readonly views: CollectionViews
-  readonly snapshots: SnapshotApi
+  readonly snapshots: SnapshotCalls
   readonly clusterVersion: () => number
 }
 

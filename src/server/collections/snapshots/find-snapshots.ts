@@ -18,17 +18,9 @@ import {
   type QualifiedName,
 } from '../../../collections/snapshot/snapshot-state.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
+import type { CollectionRef, SnapshotRef } from '../service/snapshot-calls.ts'
 
 const NAME_CHARS_MAX = 255
-
-export type CollectionRef = QualifiedName & {
-  /** Milvus semantics: a new collection does not see the snapshots of a dropped one that had its name. */
-  readonly hidesReplaced?: boolean
-  /** The ID of the collection that had this name at the privilege check, or null if there was none. Unset for administrators. */
-  readonly authorizedId?: number | null | undefined
-}
-/** `name` may also be the snapshot's id in decimal. */
-export type SnapshotRef = CollectionRef & { readonly name: string }
 
 /** `state` must have been read after `collections`, so that it knows of every drop that they reflect. */
 export type Catalogs = { readonly collections: Collections; readonly state: CollectionSnapshotState }

@@ -31,10 +31,11 @@ import {
 import { OUTBOX_OMITTED } from '../../backup/backup-collections.ts'
 import { NO_CUT } from '../../cut/cut-coordinator.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
+import type { SnapshotCalls } from '../service/snapshot-calls.ts'
+import { type CollectionRef, type SnapshotRef } from '../service/snapshot-calls.ts'
 import { collectGarbage } from './collect-garbage.ts'
 import {
   type Catalogs,
-  type CollectionRef,
   checkName,
   checkSeconds,
   collectionNotFound,
@@ -44,7 +45,6 @@ import {
   objectsMissing,
   ownerOf,
   requireSnapshot,
-  type SnapshotRef,
   snapshotsOf,
 } from './find-snapshots.ts'
 import { MissingSnapshots } from './missing-snapshots.ts'
@@ -80,7 +80,7 @@ type ResolvedOrigin = Pick<RestoreJob, 'source' | 'sourceName'> & {
   readonly descriptor: CollectionDescriptor
 }
 
-export class SnapshotApi {
+export class SnapshotApi implements SnapshotCalls {
   readonly #context: SnapshotContext
   readonly #stopping: AbortSignal
   readonly #missing: MissingSnapshots

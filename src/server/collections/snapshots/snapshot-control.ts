@@ -6,7 +6,8 @@ import type { QualifiedName } from '../../../collections/snapshot/snapshot-state
 import { error } from '../../../kv/reply.ts'
 import type { ServerFacts, SnapshotSubcommand } from '../../../redis/server-facts.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
-import { invalid, type SnapshotRef } from './find-snapshots.ts'
+import { type SnapshotRef } from '../service/snapshot-calls.ts'
+import { invalid } from './find-snapshots.ts'
 import { RESTORE_MODES, type RestoreMode, type SnapshotApi } from './snapshot-api.ts'
 
 type Handler = (api: SnapshotApi, args: readonly string[]) => Promise<unknown>

@@ -28,9 +28,6 @@ const TIMEOUT_MS = 2_000
 const NO_MOVE = 0
 const WARMTH = objectWith(Object.fromEntries(Object.keys(warmthOf([])).map((name) => [name, isCount])))
 
-/** A move stops waiting for views whose progress has not changed for this long. One step of a vector index can take minutes. */
-export const WARMING_STALL_MS = 600_000
-
 type Sources = {
   readonly clock: Clock
   readonly transport: Pick<Transport, 'handle' | 'request'>

@@ -50,3 +50,6 @@ export function describeWarmth(warmth: Warmth): string {
   ]
   return parts.length === 0 ? 'warm' : parts.join(' and ')
 }
+
+/** A move stops waiting for views whose progress has not changed for this long. One step of a vector index can take minutes. */
+export const WARMING_STALL_MS = 600_000
