@@ -102,8 +102,7 @@ async function createFlat({ directory }: NodeProcess): Promise<void> {
   await client.closeConnection()
 }
 
-/** Starts the node, and measures its process up to the first read of a row. */
-/** `connectTo` must be of the node's release. */
+/** Starts the node, and measures its process up to the first read of a row. `connectTo` must be of the node's release. */
 export async function startAndRead(
   node: NodeProcess,
   kind: Kind,

@@ -2,7 +2,7 @@
  * Compares searches and filters with an earlier release, on two nodes that open copies of one directory and so have the same graph.
  * The first run for a data set builds that directory and caches it. `milvus` stands for a search of 1,000 rows over gRPC.
  *
- *   node bench/vectors/scans.ts [text] [text-sample] [fashion-mnist] [10k] [100k] [milvus] [--before 0.6.0] [--callers 1] [--rounds 5] [--calls 100]
+ *   node bench/vectors/scans.ts [text] [text-sample] [fashion-mnist] [10k] [100k] [milvus] [--before 0.10.0] [--callers 1] [--rounds 5] [--calls 100]
  */
 import assert from 'node:assert/strict'
 import { cpSync, existsSync, mkdtempSync, renameSync, rmSync } from 'node:fs'

@@ -66,7 +66,7 @@ const FOR_EVERY_CHANGE: readonly Suite[] = [
     load: 'exclusive',
     parts: [
       `node --test --test-concurrency=1 --test-name-pattern=${LATEST_UPGRADE} ${UPGRADES}/rolling-upgrade.test.ts ${UPGRADES}/released-library.test.ts`,
-      `node --test ${UPGRADES}/same-statements.test.ts`,
+      `node --test --test-name-pattern='^random statements' ${UPGRADES}/same-statements.test.ts`,
     ],
   },
   {

@@ -4,10 +4,12 @@ import { randomBytes } from 'node:crypto'
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import type { Database } from '../../../src/index.ts'
 import type { Manifest } from '../../../src/storage/backup/manifest.ts'
 import { entryPointOf, LATEST_RELEASE } from '../../../tools/previous-release.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from '../../integration/holdfast-process.ts'
-import { until, withNode } from '../../integration/indexed-notes.ts'
+import { until } from '../../integration/indexed-notes.ts'
+import { withDatabase, withRedis } from '../fixtures/clients.ts'
 import {
   checkIndexesAndStop,
   createIndexedTable,
@@ -18,6 +20,10 @@ import {
 const HOLD = `--hold-cluster-version=${LATEST_RELEASE.clusterVersion}`
 /** Long enough for a fingerprint of 16 bytes. */
 const longValue = (round: number): string => String(round).repeat(1_000)
+
+function withNode<Result>(directory: string, work: (db: Database) => Promise<Result>): Promise<Result> {
+  return withRedis(directory, {}, (redis) => withDatabase(redis, work))
+}
 
 test('an upgrade and a rollback keep the index files, and continue the chain of backups', async (t) => {
   const root = await temporaryDirectory(t)

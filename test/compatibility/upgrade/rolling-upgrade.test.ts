@@ -50,9 +50,12 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
     spare,
     join,
     restart: async (node, signal, release, ...flags) => {
-      await applications.move(node, release, () =>
-        node.stop(signal).then(() => node.start(release, ...flags)),
-      )
+      await applications.move(node, release, async () => {
+        await node.stop(signal)
+        // The Redis and Milvus clients of the other nodes keep writing, whatever the releases of those nodes.
+        await Promise.all(loads.filter((_, at) => nodes[at] !== node).map((load) => load.progress()))
+        await node.start(release, ...flags)
+      })
       await progress()
     },
     finish: async () => {
@@ -72,9 +75,9 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
           /replicas differ|diverge|replica stopped|unknown (notice|command code)/i,
         )
       }
-      for (const { keys, scripts, rows, failures } of loads)
+      for (const { keys, scripts, rows, failures, longestWriteMs } of loads)
         t.diagnostic(
-          `${keys.length} keys, ${scripts.length} scripts and ${rows.length} rows acknowledged and read back; ${failures} attempts failed`,
+          `${keys.length} keys, ${scripts.length} scripts and ${rows.length} rows acknowledged and read back; the longest took ${Math.round(longestWriteMs)} ms; ${failures} attempts failed`,
         )
     },
   }
@@ -198,4 +201,21 @@ test('a single node can roll back while its version is held', async (t) => {
   await node.start('current')
   assert.equal(await node.version(), NEWEST)
   await assertLarge(node, 'before', 'held')
+})
+
+test('a single node and its application are upgraded together, and the rows stay writable', async (t) => {
+  const [node] = (await createNodes(t, PREVIOUS, 1)) as [UpgradeNode]
+  await node.start('previous')
+  const applications = new LibraryLoads([node])
+  t.after(() => applications.stop())
+  await applications.progress()
+  const stoppedMs = performance.now()
+  await applications.move(node, 'current', () => node.stop('SIGTERM').then(() => node.start('current')))
+  await applications.progress()
+  t.diagnostic(
+    `the new application finished its first rounds ${Math.round(performance.now() - stoppedMs)} ms after the old one was stopped`,
+  )
+  await applications.stop()
+  await applications.verify()
+  assert.equal(await node.version(), NEWEST)
 })

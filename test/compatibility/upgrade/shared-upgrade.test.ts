@@ -30,9 +30,9 @@ async function startReleased(t: TestContext, { name }: PreviousRelease, dataDir:
   })
   t.after(() => child.kill('SIGKILL'))
   const lines = createInterface(child.stdout)[Symbol.asyncIterator]()
-  const increment = async () => {
+  const increment = async (): Promise<string> => {
     child.stdin.write('\n')
-    return (await lines.next()).value
+    return (await lines.next()).value ?? assert.fail('the process has exited')
   }
   await increment()
   const close = () => {
@@ -54,12 +54,13 @@ for (const first of ['newer', 'older'])
       await startReleased(t, release, dataDir),
       await startReleased(t, release, dataDir),
     ]
-    await using db = await open({ dataDir, shared: true, onLog: () => {} })
     // Suspend the older process until this one has won the election.
     older.child.kill('SIGSTOP')
     await owner.close()
+    const opening = open({ dataDir, shared: true, onLog: () => {} })
     await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
     older.child.kill('SIGCONT')
+    await using db = await opening
     assert.match(
       await older.increment(),
       new RegExp(`runs release ${HOLDFAST_VERSION}, and the library or CLI is older`),

@@ -155,8 +155,8 @@ export function fieldsOf({ options }: Table): Schema {
   }
 }
 
-export async function createTables(db: Database): Promise<void> {
-  const milvus = new MilvusClient({ address: `127.0.0.1:${db.endpoints.milvus?.port}` })
+export async function createTables(db: Database, milvusPort: number): Promise<void> {
+  const milvus = new MilvusClient({ address: `127.0.0.1:${milvusPort}` })
   try {
     for (const { name, origin, options } of TABLES)
       if (origin === 'milvus') await createWithMilvus(milvus, name)

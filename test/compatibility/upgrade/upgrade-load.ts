@@ -61,6 +61,8 @@ export class UpgradeLoad {
   readonly scripts: number[] = []
   /** Writes that were refused, or whose outcome is unknown. Expected while the node restarts. */
   failures = 0
+  /** The duration of the slowest acknowledged write. */
+  longestWriteMs = 0
   #lastError: unknown = null
   readonly #done: Promise<unknown>
   #isStopped = false
@@ -149,8 +151,10 @@ export class UpgradeLoad {
   async #write(acknowledged: number[], write: (id: number) => Promise<unknown>): Promise<void> {
     while (!this.#isStopped) {
       const id = ++lastId
+      const startedMs = performance.now()
       try {
         await write(id)
+        this.longestWriteMs = Math.max(this.longestWriteMs, performance.now() - startedMs)
         acknowledged.push(id)
         await sleep(PAUSE_MS)
       } catch (error) {

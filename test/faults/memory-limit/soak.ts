@@ -6,7 +6,7 @@
  *   node test/faults/memory-limit/soak.ts [--nodes 1] [--writes 200000] [--clients 16] [--lookup-every 5] [--program MAIN_JS]
  *
  * One round in `--lookup-every` looks up 150 members of a set, which is slow. The others read a string instead.
- * `--program` runs the nodes from another checkout.
+ * `--program` runs the nodes from another checkout of this release.
  */
 import assert from 'node:assert/strict'
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'

@@ -144,7 +144,7 @@ async function reportThroughKills(): Promise<void> {
   })
 }
 
-/** Starts a callback that conflicts until it holds a turn or also a claim, and then hangs with an uncommitted debit. */
+/** Starts a callback that conflicts until it has its turn, or also a hold on its reads, and then hangs with an uncommitted debit. */
 function hang(): Promise<void> {
   const [id, stuckAttempt] = [randomInt(ACCOUNT_COUNT), counts.stuck % 2 === 0 ? 2 : 4]
   const marker = `stuck:${counts.stuck}`
