@@ -21,7 +21,10 @@ export type ValueTest<Name = number> = {
   readonly isNegated?: true
 }
 
-/** An option is absent if it would be empty. `Name` is a field's ID, or its name in a tombstone. */
+/**
+ * The options of a unique constraint. An empty list is omitted. `Name` is the type that identifies a field: a constraint
+ * uses the field's ID, and its tombstone (`RemovedIndex`) uses the name.
+ */
 export type UniqueOptions<Name = number> = {
   /** The fields whose strings are compared after case folding, in the order of the constraint's fields. */
   readonly folded?: readonly Name[]

@@ -62,7 +62,8 @@ export class GroupLogHistory {
 
   /** Keeps the history until the replica reopens with an intact engine. Returns whether that also holds after a crash. */
   async pin(): Promise<boolean> {
-    // The entries of an unfinished purge have no other intact copy here either. The purge is repeated after the repair.
+    // `save` skips the entries that a purge is erasing, because the engine has their effects. A corrupt engine may have lost
+    // those, so cancel the purge. It is repeated after the repair.
     this.#purgedTo = INDEX_ZERO
     return (await this.#history?.pin(this.#group, this.base)) === true
   }

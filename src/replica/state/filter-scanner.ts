@@ -21,8 +21,8 @@ import { FILTER_SCAN_LIMITS, type FilterScanLimits } from './store-limits.ts'
 
 const PAGE_BYTES = 512 * 1024
 /**
- * The pause after a page is this multiple of the time that the page took, for each scan on the node. That time grows with the load
- * on the node and the disk.
+ * Scans must leave most of the disk and the event loop to clients. After each page, a scan therefore pauses for the time that the
+ * page took, multiplied by this factor and by the number of scans on the node. Pages take longer under load, so scans then slow down.
  */
 const PAUSE_FACTOR = 2
 /** The engine reads values along with their keys. A scan ends once it has read more than `base`, plus `perKey` for each key. */

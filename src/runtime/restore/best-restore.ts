@@ -14,7 +14,10 @@ import type { Manifest } from '../../storage/backup/manifest.ts'
 import { type Damage, damageByBackup, damageOf, NO_PROOF } from '../../storage/backup/proof-record.ts'
 import type { RunSource } from '../../storage/objects/run-reader.ts'
 
-/** The archive is replayed on this many of the newest backups without known damage. The newest may be ahead of the archive. */
+/**
+ * The newest backup may be ahead of the archive, and then nothing can be replayed on it. So the search plans a replay on each of
+ * this many of the newest backups without known damage.
+ */
 const REPLAYED_BACKUPS_MAX = 2
 
 /**

@@ -12,7 +12,10 @@ import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard
 import { shardId } from '../../collections/shard/shard-records.ts'
 import type { ShardRouter } from './shard-router.ts'
 
-/** A freeze at revision 0 changes nothing, and replies with the shard's head. A log that has it also has the whole copy. */
+/**
+ * The marker is appended after the last copied row, so a log that contains it also contains the whole copy. It is a freeze at
+ * revision 0, because that command changes nothing and replies with the shard's head.
+ */
 const COPY_MARKER: readonly ByteString[] = [ShardStep.freeze, '0', '0']
 
 export function isCopyMarker(args: readonly ByteString[]): boolean {

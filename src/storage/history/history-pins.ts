@@ -17,7 +17,7 @@ const NAME = /^history-(\d{1,9})\.pin$/
 export class HistoryPins {
   readonly #disk: Disk
   readonly #pins = new Map<GroupId, LogIndex>()
-  /** The index in the file of each group that may have a file. Null if the content is unknown. */
+  /** The index in each group's pin file. Null during a write and after a failed one, because the file may then hold anything or be absent. */
   readonly #stored = new Map<GroupId, LogIndex | null>()
   /** Serializes the file operations, so that a slow write cannot recreate a removed pin. */
   #tail: Promise<unknown> = Promise.resolve()
