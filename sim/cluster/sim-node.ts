@@ -143,6 +143,8 @@ export class SimNode {
   startFailure: Error | null = null
   /** The fatal error that the running process reported, if any. */
   failure: Error | null = null
+  /** The number of engine calls that `failEngine` has made fail. */
+  failedEngineCalls = 0
 
   constructor(host: string, join: readonly Address[], world: SimNodeWorld) {
     this.host = host
@@ -418,7 +420,10 @@ export class SimNode {
     return createMemoryEngineStore({
       random: this.#random.fork(`engine-${this.#disks}`),
       faultFor: (call, name) => {
-        if (this.#engineFault !== null && this.#failingCalls.has(call)) return this.#engineFault
+        if (this.#engineFault !== null && this.#failingCalls.has(call)) {
+          this.failedEngineCalls += 1
+          return this.#engineFault
+        }
         if (call === 'quarantine') this.#corruptEngines.delete(name)
         if (call === 'destroy') this.#onDestroyed(name)
         const isReading = call === 'getMany' || call === 'range' || call === 'verify'

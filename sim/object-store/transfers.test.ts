@@ -266,6 +266,7 @@ describe('throttling', () => {
     }
     return overLink({ latencyMs: 30, faultOf }, async (world) => {
       await readBack(world, await backUp(world, 40e6))
+      assert(retriesOf(world) > 0, 'the store throttled no request')
     })
   })
 

@@ -186,8 +186,10 @@ test('a replica recovers from a disk error at any step of its file copy', async 
   for (const [after, call] of steps) {
     lab.wipeReceiver()
     await lab.until(after)
+    const failedBefore = lab.receiver.failedEngineCalls
     lab.receiver.failEngine('EIO', new Set([call]))
     await lab.scenario.cluster.run(500)
+    assert(lab.receiver.failedEngineCalls > failedBefore, `no ${call} failed after "${after}"`)
     lab.receiver.failEngine(null)
     await lab.untilRedundant()
   }
