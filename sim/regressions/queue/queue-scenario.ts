@@ -65,7 +65,10 @@ export function watchCommits(t: TestContext): CommitWatch['counts'] {
 }
 
 /** Starts the calls in turn, and lets their frames reach the queue together and in that order. */
-export async function inOneRound(t: TestContext, ...calls: readonly (() => Promise<unknown>)[]): Promise<unknown[]> {
+export async function inOneRound(
+  t: TestContext,
+  ...calls: readonly (() => Promise<unknown>)[]
+): Promise<unknown[]> {
   const release = Promise.withResolvers<void>()
   const results: Promise<unknown>[] = []
   for (const call of calls) {
@@ -89,7 +92,12 @@ export async function callMilvus(
   headers: Readonly<Record<string, string>> = {},
   context?: PortContext,
 ): Promise<unknown> {
-  const reply = await (running ?? assert.fail('the node is down')).milvus.call(method, request, (name) => headers[name], context)
+  const reply = await (running ?? assert.fail('the node is down')).milvus.call(
+    method,
+    request,
+    (name) => headers[name],
+    context,
+  )
   const { status } = reply as { readonly status?: { readonly code?: number; readonly reason?: string } }
   assert.equal(status?.code ?? 0, 0, status?.reason ?? '')
   return reply

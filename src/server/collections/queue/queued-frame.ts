@@ -53,6 +53,10 @@ export class QueuedFrame {
   /** Whether the frame may share a command with these. A shard compares receipts and keys only with those of earlier commands. */
   canJoin(others: readonly QueuedFrame[]): boolean {
     if (this.isSeparate || others[0]?.isSeparate === true) return false
+    // A chain that has broken may break again, which must not delay the writers of other tables each time.
+    const isOtherShard = ({ frame, isUnchained }: QueuedFrame): boolean =>
+      (isUnchained || this.isUnchained) && frame.shards[0]?.shard !== this.frame.shards[0]?.shard
+    if (others.some(isOtherShard)) return false
     return this.frame.shards.every(
       ({ shard, receipts, generatedKeys }) =>
         receipts.length + generatedKeys.length === 0 ||
