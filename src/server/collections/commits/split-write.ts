@@ -47,7 +47,7 @@ export class SplitWrite {
   /** The gateway's own tag. It recognises a frame that is forwarded again if the client's tag could not. */
   #ownTag: RequestTag | null = null
   /** Set if generated keys decide the shard of each row, and a retry must find the first of them. */
-  #keyed: { readonly deciding: number; firstKey: number; hasRows: boolean } | null = null
+  #keyed: { readonly deciding: number; firstKey: number } | null = null
 
   constructor(call: Call, collection: Collection, plan: RowPlan, tag: RequestTag | null) {
     this.#call = call
@@ -56,34 +56,40 @@ export class SplitWrite {
     this.#tag = tag
   }
 
-  /** Resolves with the effects in the order of the plan's shards. */
+  /** Resolves with the effects in the order of the plan's shards. A shard to which no generated key leads has none. */
   async apply(): Promise<readonly AppliedEffect[]> {
-    const { shards, sharedFirstKey } = this.#plan
-    if (sharedFirstKey !== undefined && this.#tag !== null)
-      await this.#insertOnce(await sharedFirstKey(), this.#tag)
-    else if (shards.length === 1) await this.#applyWhole(shards)
-    else await this.#applyAll(shards)
-    return shards.map((number) => this.#effects.get(number) as AppliedEffect)
+    const { shards, sharedFirstKey, shardsFrom } = this.#plan
+    if (sharedFirstKey === undefined || shardsFrom === undefined)
+      await (shards.length === 1 ? this.#applyWhole(shards) : this.#applyAll(shards))
+    else if (this.#tag === null) await this.#applyAll(shardsFrom(await sharedFirstKey()))
+    else await this.#insertOnce(await sharedFirstKey(), this.#tag, shardsFrom)
+    return shards.flatMap((number) => this.#effects.get(number) ?? [])
   }
 
   /**
    * Inserts from `firstKey`, unless an earlier attempt of the same request chose another first key. The keys determine each row's
    * shard, so one shard, which the request tag selects, records the first key before or with the others.
    */
-  async #insertOnce(firstKey: number, { id }: RequestTag): Promise<void> {
-    const { shards } = this.#plan
-    const deciding = Number.parseInt(id.slice(-4), 16) % shards.length
-    const keyed = { deciding, firstKey, hasRows: true }
+  async #insertOnce(
+    firstKey: number,
+    { id }: RequestTag,
+    shardsFrom: (firstKey: number) => readonly number[],
+  ): Promise<void> {
+    const deciding = Number.parseInt(id.slice(-4), 16) % this.#plan.shards.length
+    const keyed = { deciding, firstKey }
     this.#keyed = keyed
-    const parts = await Promise.all(this.#byGroup(shards).map((numbers) => this.#prepare(numbers)))
+    const filled = shardsFrom(firstKey)
+    const groups = this.#byGroup([...new Set([deciding, ...filled])])
+    const parts = await Promise.all(groups.map((numbers) => this.#prepare(numbers)))
     if (parts.length === 1) await this.#applyPart(parts[0] as Part)
     else await Promise.all(parts.map((part) => this.#isRejected(part)))
     if (!this.#effects.has(deciding)) await this.#applyWhole([deciding])
-    const decided = (this.#effects.get(deciding) as AppliedEffect).result
-    const isRetry = decided !== firstKey
-    keyed.firstKey = decided
-    const others = shards.filter((number) => number !== deciding && (isRetry || !this.#effects.has(number)))
-    if (isRetry || keyed.hasRows)
+    keyed.firstKey = (this.#effects.get(deciding) as AppliedEffect).result
+    const isRetry = keyed.firstKey !== firstKey
+    const others = shardsFrom(keyed.firstKey).filter(
+      (number) => number !== deciding && (isRetry || !this.#effects.has(number)),
+    )
+    if (isRetry || filled.includes(deciding))
       await ofAllShards([Promise.resolve(), ...this.#startAll(await this.#partsOf(others, isRetry))])
     else await this.#applyAll(others).catch(rejectWithoutRetry)
   }
@@ -133,15 +139,12 @@ export class SplitWrite {
 
   async #prepare(numbers: readonly number[]): Promise<Part> {
     const attempts = new ShardAttempts()
-    const keyed = this.#keyed
     const planned = numbers.map((number) =>
-      this.#plan.operationIn(attempts.on(this.#call, this.#collection, number), keyed?.firstKey),
+      this.#plan.operationIn(attempts.on(this.#call, this.#collection, number), this.#keyed?.firstKey),
     )
     const operations = planned.some((one) => one instanceof Promise)
       ? await Promise.all(planned)
       : (planned as Awaited<(typeof planned)[0]>[])
-    const deciding = keyed === null ? undefined : operations[numbers.indexOf(keyed.deciding)]
-    if (keyed !== null && deciding?.kind === 'put') keyed.hasRows = deciding.rows.count > 0
     return {
       numbers,
       attempts,

@@ -1,7 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { type Collections, NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
+import { DataType } from '../../../collections/schema.ts'
 import type { Call } from '../service/call.ts'
 import { dropPartition, getLoadState } from './load-methods.ts'
 
@@ -31,12 +33,15 @@ test('DropPartition deletes no rows if the collection name was just reassigned t
 })
 
 /** `left`: the partitions that the collection has after the change. */
-function dropSide(left: readonly object[], emptyPartitions: () => Promise<void>): Promise<object> {
+function dropSide(left: readonly object[], ask: () => Promise<string>): Promise<object> {
+  const schema = { fields: [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })] }
   const stateWith = async (partitions: readonly object[]) => ({
     ...NO_COLLECTIONS,
-    collections: [{ id: 2, database: 'default', name: 'rows', partitions }],
+    collections: [
+      { id: 2, database: 'default', name: 'rows', partitions, schema, shardCount: 1, properties: {} },
+    ],
   })
   const catalog = { read: () => stateWith([SIDE]), change: () => stateWith(left) }
-  const call = { database: 'default', catalog, writer: { emptyPartitions } } as unknown as Call
+  const call = { database: 'default', catalog, router: { ask } } as unknown as Call
   return dropPartition(call, { db_name: '', collection_name: 'rows', partition_name: SIDE.name })
 }

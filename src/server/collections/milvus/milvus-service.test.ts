@@ -14,6 +14,7 @@ test('a failed write is retryable by clients only if it was certainly not applie
     const catalog = { known: NO_COLLECTIONS, read: () => Promise.reject(error) }
     const parts = {
       catalog,
+      clock: { monotonicMs: () => 0 },
       router: { hasPeers: false },
       logger: { error: (line: string) => logged.push(line) },
     } as unknown as CollectionParts

@@ -112,7 +112,7 @@ function createNode() {
         catalog,
         reader,
         recentReads: new RecentReads({ monotonicMs: () => 0 }),
-        clock: { wallMs: () => 1 },
+        clock: { wallMs: () => 1, monotonicMs: () => 1 },
         clusterVersion: () => 7,
       }) as unknown as CollectionParts,
     access,

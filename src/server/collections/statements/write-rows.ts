@@ -221,6 +221,7 @@ function withSharedKeys(call: Call, insertion: Insertion): RowPlan {
     content: () => contentOf(insertion),
     infersTag: true,
     sharedFirstKey: () => (shared ??= reserveIds(call, collection, rows.count, options.firstKey)),
+    shardsFrom: (firstKey) => (rows.count === 0 ? [0] : from(firstKey).route.shards),
     async operationIn(attempt, firstKey) {
       assert(firstKey !== undefined, 'the caller passes the shared first key')
       const { keyed, route } = from(firstKey)
