@@ -85,7 +85,7 @@ test('an insert fails if its collection is dropped after it was planned', async 
   const shard = shardId({ collection: target.id, number: 1 })
   assert.equal(parseHeadReply(ask(shard, [ShardStep.head]))?.rows, rowsIn(rows, ask, target))
   ask(shard, [ShardStep.drop, '100'])
-  const late = writerOn({ ask }, { isDropped: true })
+  const late = writerOn({ ask: async (id, args) => ask(id, args) }, { isDropped: true })
   await assert.rejects(insert(late, target, rows), { kind: 'collectionNotFound' })
   assert.equal(parseHeadReply(ask(shard, [ShardStep.head])), null)
 })
