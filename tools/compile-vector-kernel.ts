@@ -1,5 +1,5 @@
 /**
- * Writes src/collections/distance/kernel-bytes.ts from kernel.wat beside it, so that the product needs neither an assembler
+ * Writes src/state/tables/distance/kernel-bytes.ts from kernel.wat beside it, so that the product needs neither an assembler
  * nor a file at run time. A test fails while the bytes are stale.
  */
 import assert from 'node:assert/strict'
@@ -9,8 +9,8 @@ import path from 'node:path'
 import wabt from 'wabt'
 import { PROJECT_ROOT } from './source-files.ts'
 
-export const KERNEL_SOURCE = 'src/collections/distance/kernel.wat'
-export const KERNEL_BYTES = 'src/collections/distance/kernel-bytes.ts'
+export const KERNEL_SOURCE = 'src/state/tables/distance/kernel.wat'
+export const KERNEL_BYTES = 'src/state/tables/distance/kernel-bytes.ts'
 
 const LINE_CHARACTERS = 100
 

@@ -1,16 +1,16 @@
 /** Holdfast in the partial-failure benchmark. The nodes and the client are of the same version. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CONTROL_GROUP } from '../../src/base/ids.ts'
-import type { ChildNode, ChildOptions } from '../../src/cli/demo/child-node.ts'
-import { ApplicationLoad, type Library } from '../../src/cli/drill/application-load.ts'
-import { type DrillNode, makeDrillDirectory } from '../../src/cli/drill/drill-cluster.ts'
+import { connect, type Database, increment, type Transaction } from '../../src/connect.ts'
+import { ApplicationLoad, type Library } from '../../src/drills/application-load.ts'
+import type { ChildNode, ChildOptions } from '../../src/drills/demo/child-node.ts'
+import { type DrillNode, makeDrillDirectory } from '../../src/drills/drill-cluster.ts'
 import {
   DATA_GROUP,
   FaultCluster,
   type FaultClusterOptions,
   SLOW_SYNC_MS,
-} from '../../src/cli/drill/fault-cluster.ts'
-import { connect, type Database, increment, type Transaction } from '../../src/connect.ts'
+} from '../../src/drills/fault-cluster.ts'
 import type { PacketNetwork } from '../../test/faults/nemesis/network/packet-network.ts'
 import { importFromRelease, RELEASE_0_8 } from '../../tools/previous-release.ts'
 import { CLOCK_ERROR_MS, dropPackets, type Fault, type System } from './partial-faults.ts'

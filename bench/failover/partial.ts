@@ -17,8 +17,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import type { CallReport } from '../../src/cli/drill/callers.ts'
-import type { Audit } from '../../src/cli/drill/drill-plan.ts'
+import type { CallReport } from '../../src/drills/callers.ts'
+import type { Audit } from '../../src/drills/drill-plan.ts'
 import { startPacketNetwork } from '../../test/faults/nemesis/network/packet-network.ts'
 import {
   namespacesMissing,

@@ -3,7 +3,7 @@
  * call to `composeWorld` as the module loads, at the place where the current source has it.
  */
 import { edit } from '../../sim/mutants/mutant.ts'
-import { receiveFaults } from '../../src/cli/drill/fault-injector.ts'
+import { receiveFaults } from '../../src/drills/fault-injector.ts'
 import { editOnLoad } from '../../test/support/edit-on-load.ts'
 import { importFromRelease, RELEASE_0_8 } from '../../tools/previous-release.ts'
 

@@ -1,6 +1,6 @@
 /** The Milvus calls of the benchmark, on one collection of one node. The SDK would add its own retries. */
 import { fileURLToPath } from 'node:url'
-import { connectGrpc, type GrpcClient } from '../../src/cli/grpc-client.ts'
+import { connectGrpc, type GrpcClient } from '../../src/cli-support/grpc-client.ts'
 import type { Address } from '../../src/env/network.ts'
 import { packLongs, packNumbers } from '../../src/milvus/packed.ts'
 import type { Status } from '../../src/milvus/status.ts'

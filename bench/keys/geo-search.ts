@@ -9,7 +9,7 @@
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { createSimRandom } from '../../sim/world/random.ts'
-import { KEY_DIGITS } from '../../src/cli/bench/requests.ts'
+import { KEY_DIGITS } from '../../src/drills/bench/requests.ts'
 import type { RunningRedis } from '../../test/compatibility/differential/redis-server.ts'
 import { connectRespClient } from '../../test/compatibility/differential/resp-client.ts'
 import { startCluster } from '../../test/faults/nemesis/real-cluster.ts'

@@ -10,7 +10,7 @@
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
-import type { LoadTest } from '../../src/cli/bench/resp-requests.ts'
+import type { LoadTest } from '../../src/drills/bench/resp-requests.ts'
 import { programOf } from '../../test/compatibility/differential/redis-server.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import { choose } from '../choose.ts'

@@ -8,7 +8,7 @@
  */
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
-import { KEY_DIGITS } from '../../src/cli/bench/requests.ts'
+import { KEY_DIGITS } from '../../src/drills/bench/requests.ts'
 import type { Endpoint } from '../../test/compatibility/differential/redis-server.ts'
 import { connectRespClient } from '../../test/compatibility/differential/resp-client.ts'
 import { isError } from '../../test/compatibility/differential/resp-reply.ts'

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { createServer, type IncomingHttpHeaders, type ServerHttp2Stream } from 'node:http2'
 import { describe, it, type TestContext } from 'node:test'
-import { keysInTurn } from '../../src/cli/bench/requests.ts'
-import { type LoadOutcome, startLoad } from '../../src/cli/bench/run-load.ts'
+import { keysInTurn } from '../../src/drills/bench/requests.ts'
+import { type LoadOutcome, startLoad } from '../../src/drills/bench/run-load.ts'
 import { createEtcdRequests } from './etcd-requests.ts'
 
 type Seen = { readonly headers: IncomingHttpHeaders; readonly body: Buffer }

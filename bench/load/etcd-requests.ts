@@ -14,7 +14,7 @@ import {
   type Requests,
   randomText,
   writeKeyDigits,
-} from '../../src/cli/bench/requests.ts'
+} from '../../src/drills/bench/requests.ts'
 
 export type EtcdRequestsOptions = {
   readonly operation: 'put' | 'range'

@@ -1,8 +1,8 @@
 /** A load generator process. It runs its parent's tasks one at a time, returns their figures, and exits with its parent. */
 import assert from 'node:assert/strict'
-import { keysInTurn, type Requests, randomKeys } from '../../src/cli/bench/requests.ts'
-import { createRespRequests, LOAD_TESTS, type RequestWords } from '../../src/cli/bench/resp-requests.ts'
-import { startLoad } from '../../src/cli/bench/run-load.ts'
+import { keysInTurn, type Requests, randomKeys } from '../../src/drills/bench/requests.ts'
+import { createRespRequests, LOAD_TESTS, type RequestWords } from '../../src/drills/bench/resp-requests.ts'
+import { startLoad } from '../../src/drills/bench/run-load.ts'
 import { cpuMicroseconds, residentMib } from '../probes/process-usage.ts'
 import { createEtcdRequests } from './etcd-requests.ts'
 import { CONNECTION, type LoadAnswer, type LoadFigures, type LoadTask } from './load-task.ts'

@@ -1,5 +1,5 @@
 /** The tasks and results that a load process exchanges with its parent, as plain data. */
-import type { Fence, LoadTest } from '../../src/cli/bench/resp-requests.ts'
+import type { Fence, LoadTest } from '../../src/drills/bench/resp-requests.ts'
 import type { Figures } from '../reports/rounds.ts'
 
 /** In a command's arguments, this placeholder is replaced by the connection's number. */

@@ -1,7 +1,7 @@
 /** Sends one pipeline of large requests, and counts the replies without decoding them. */
 import assert from 'node:assert/strict'
 import { connect } from 'node:net'
-import { ReplyCounter } from '../../src/cli/bench/reply-counter.ts'
+import { ReplyCounter } from '../../src/drills/bench/reply-counter.ts'
 import type { Endpoint } from '../../test/faults/nemesis/node-process.ts'
 
 export type Answered = {

@@ -2,7 +2,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { loadavg, tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { renderColumns } from '../../src/cli/columns.ts'
+import { renderColumns } from '../../src/cli-support/columns.ts'
 import { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
 import { LoadClient } from '../load/load-client.ts'
 import type { LoadFigures, LoadTask } from '../load/load-task.ts'

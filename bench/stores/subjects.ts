@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Fence, LoadTest } from '../../src/cli/bench/resp-requests.ts'
+import type { Fence, LoadTest } from '../../src/drills/bench/resp-requests.ts'
 import {
   type RunningRedis,
   redisServerMissing,

@@ -7,9 +7,9 @@
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { SEGMENT_ROWS_MAX } from '../../src/collections/view/segment.ts'
 import { open } from '../../src/index.ts'
-import { parseIndexFile } from '../../src/server/collections/view-host/vector-indexes/index-file-name.ts'
+import { parseIndexFile } from '../../src/server/views/vector-indexes/index-file-name.ts'
+import { SEGMENT_ROWS_MAX } from '../../src/state/tables/view/segment.ts'
 import { LatentRows } from '../vectors/latent-rows.ts'
 import { randomText } from './zipf-texts.ts'
 

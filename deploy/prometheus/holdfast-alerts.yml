@@ -1,5 +1,5 @@
 # Alerts of Holdfast for Prometheus 2.x and 3.x; docs/operations/monitoring.md says how to use them.
-# Written by `npm run generate` from src/server/alerts/alert-rules.ts: change that, not this.
+# Written by `npm run generate` from src/server/monitoring/alerts/alert-rules.ts: change that, not this.
 groups:
   - name: holdfast
     rules:

@@ -1,14 +1,18 @@
 /** The real access service and state machine on an in-memory store, for unit tests of the gateways. */
 
 import assert from 'node:assert/strict'
-import { type AccessCommand, type AccessReply, executeAccessCommand } from '../../src/auth/access-machine.ts'
 import type { ByteString } from '../../src/base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../src/base/feature-versions.ts'
 import type { MachineView } from '../../src/base/machine.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import type { Logger } from '../../src/env/logger.ts'
 import { createNodeRandom } from '../../src/env-node/node-random.ts'
-import { AccessService, type AccessSources } from '../../src/server/access/access-service.ts'
+import { AccessService, type AccessSources } from '../../src/server/control/access/access-service.ts'
+import {
+  type AccessCommand,
+  type AccessReply,
+  executeAccessCommand,
+} from '../../src/state/auth/access-machine.ts'
 import { createSimHasher } from './sim-hasher.ts'
 
 /** The clock is stopped, so the lease never expires and no timer keeps the process alive. */

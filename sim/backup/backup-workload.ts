@@ -8,19 +8,19 @@ import { StateHash } from '../../src/base/hash64.ts'
 import { META_PARTITION } from '../../src/base/machine.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import type { ObjectStore } from '../../src/env/object-store.ts'
-import { listBackups, readManifest } from '../../src/storage/backup/backup-objects.ts'
 import {
   type BackupOutcome,
   type BackupRequest,
   type BackupWorld,
   createBackup,
-} from '../../src/storage/backup/create-backup.ts'
-import type { Manifest } from '../../src/storage/backup/manifest.ts'
-import type { StoredBackup } from '../../src/storage/backup/retention.ts'
-import { verifyState } from '../../src/storage/backup/verify-backup.ts'
-import type { ChangesSince, StateSource } from '../../src/storage/backup/write-group.ts'
-import type { BackupKey } from '../../src/storage/objects/backup-key.ts'
-import { readState } from '../../src/storage/objects/run-reader.ts'
+} from '../../src/server/backup/create/create-backup.ts'
+import type { ChangesSince, StateSource } from '../../src/server/backup/create/write-group.ts'
+import { listBackups, readManifest } from '../../src/server/backup/format/backup-objects.ts'
+import type { Manifest } from '../../src/server/backup/format/manifest.ts'
+import type { StoredBackup } from '../../src/server/backup/format/retention-rules.ts'
+import { verifyState } from '../../src/server/backup/format/verify-backup.ts'
+import type { BackupKey } from '../../src/server/backup/objects/backup-key.ts'
+import { readState } from '../../src/server/backup/objects/run-reader.ts'
 import { createSimDisk, type SimDisk } from '../disk/disk.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'

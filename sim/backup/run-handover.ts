@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { storageError, toStorageError } from '../../src/base/errors/errors.ts'
-import { UPLOAD_DELAY_MS_MAX } from '../../src/server/handover/lease-gate.ts'
+import { UPLOAD_DELAY_MS_MAX } from '../../src/server/backup/lease/lease-gate.ts'
 import type { SimRandom } from '../world/random.ts'
 import { ARCHIVE_INTERVAL_MS, type Instance, Instances, type Row, type StoreCall } from './instances.ts'
 

@@ -3,9 +3,9 @@
  * so any observed state lists the changes that produced it, in order.
  */
 import assert from 'node:assert/strict'
-import type { Permissions } from '../../src/auth/access.ts'
-import { type AccessEdit, passwordDigest } from '../../src/auth/edits.ts'
-import { type AccessState, findNamed } from '../../src/auth/model.ts'
+import type { Permissions } from '../../src/state/auth/access.ts'
+import { type AccessEdit, passwordDigest } from '../../src/state/auth/edits.ts'
+import { type AccessState, findNamed } from '../../src/state/auth/model.ts'
 
 const JOURNAL_ROLE = 'journal'
 

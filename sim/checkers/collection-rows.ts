@@ -2,25 +2,26 @@
  * Compares the nodes' in-memory views with each other while they run, and with the records in their engines
  * after they stop. The rows are recomputed from the records independently of the product.
  */
-import { COUNTED_TABLE } from '../library/counters.ts'
+
 import assert from 'node:assert/strict'
 import { isBucketed } from '../../src/base/buckets.ts'
 import type { ByteString } from '../../src/base/bytes.ts'
-import { COLLECTIONS_KEY, decodeCollections } from '../../src/collections/catalog/catalog-records.ts'
-import type { Rows } from '../../src/collections/column.ts'
+import { shardOfIndexFile } from '../../src/server/views/vector-indexes/index-file-name.ts'
+import type { ViewRequest } from '../../src/server/views/view-messages.ts'
+import { shardPrefix } from '../../src/state/keys/record-keys.ts'
+import { COLLECTIONS_KEY, decodeCollections } from '../../src/state/tables/catalog/catalog-records.ts'
+import type { Rows } from '../../src/state/tables/column.ts'
 import {
   decodeStoredBatch,
   extractBatch,
   type PlainBatch,
   plainBatches,
-} from '../../src/collections/record-batch.ts'
-import { FIRST_FIELD_ID } from '../../src/collections/schema.ts'
-import { parseShardId, sequenceOfBatch } from '../../src/collections/shard/shard-records.ts'
-import { shardPrefix } from '../../src/kv/record-keys.ts'
-import { shardOfIndexFile } from '../../src/server/collections/view-host/vector-indexes/index-file-name.ts'
-import type { ViewRequest } from '../../src/server/collections/view-messages.ts'
+} from '../../src/state/tables/record-batch.ts'
+import { FIRST_FIELD_ID } from '../../src/state/tables/schema.ts'
+import { parseShardId, sequenceOfBatch } from '../../src/state/tables/shard/shard-records.ts'
 import { INTEGRITY_TAG } from '../../test/support/integrity-workload.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
+import { COUNTED_TABLE } from '../library/counters.ts'
 import type { Held } from './engine-records.ts'
 
 const KEY_FIELD = FIRST_FIELD_ID

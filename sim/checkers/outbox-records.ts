@@ -1,7 +1,7 @@
 /** Checks that the outbox drains: only the two counters of each lane may remain. */
 import assert from 'node:assert/strict'
 import { type Clock, sleep } from '../../src/env/clock.ts'
-import { outboxMetric } from '../../src/server/collections/outbox/outbox-sweeper.ts'
+import { outboxMetric } from '../../src/server/tables/outbox/outbox-sweeper.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import { compareEngines, type Held } from './engine-records.ts'
 

@@ -5,9 +5,9 @@
 
 import { isBucketSlot } from '../../src/base/buckets.ts'
 import { CONTROL_GROUP, type GroupId, makeGroupId, SLOT_COUNT } from '../../src/base/ids.ts'
-import { shareSlots } from '../../src/cluster/catalog.ts'
-import { slotOfMovingRecord } from '../../src/kv/record-keys.ts'
-import { bootstrapScope, scopeOf } from '../../src/kv/slots/scope.ts'
+import { shareSlots } from '../../src/state/cluster/catalog.ts'
+import { slotOfMovingRecord } from '../../src/state/keys/record-keys.ts'
+import { bootstrapScope, scopeOf } from '../../src/state/keys/slots/scope.ts'
 import type { Held } from './engine-records.ts'
 import { checkOutboxRecords } from './outbox-records.ts'
 import { checkNoStrayRecords } from './stray-records.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { slotOf } from '../../src/kv/slot.ts'
-import { bootstrapScope } from '../../src/kv/slots/scope.ts'
+import { slotOf } from '../../src/state/keys/slot.ts'
+import { bootstrapScope } from '../../src/state/keys/slots/scope.ts'
 import { createKvClient } from '../../test/support/kv-client.ts'
 import { checkNoStrayRecords } from './stray-records.ts'
 

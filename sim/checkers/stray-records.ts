@@ -13,9 +13,9 @@ import {
   sessionIdleKeyOf,
   sessionReplyKey,
   slotOfMovingRecord,
-} from '../../src/kv/record-keys.ts'
-import { parseDedupSession } from '../../src/kv/sessions/session-record.ts'
-import { rangeOfSlot, type Scope } from '../../src/kv/slots/scope.ts'
+} from '../../src/state/keys/record-keys.ts'
+import { parseDedupSession } from '../../src/state/keys/sessions/session-record.ts'
+import { rangeOfSlot, type Scope } from '../../src/state/keys/slots/scope.ts'
 
 /** The key prefixes of session records: see docs/internals/formats/keyspace.md, "Sessions". */
 const REPLY_PREFIX = '\0r'

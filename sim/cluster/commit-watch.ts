@@ -5,11 +5,11 @@
 
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { GroupId } from '../../src/base/ids.ts'
-import { ShardStep } from '../../src/collections/shard/execute-shard.ts'
-import { isAccepted } from '../../src/collections/shard/guarded-write.ts'
-import { outcomeOfReply } from '../../src/kv/transactions/atomic-outcome.ts'
-import { CommitQueues } from '../../src/server/collections/queue/commit-queues.ts'
-import { ShardRouter } from '../../src/server/collections/shard-router.ts'
+import { CommitQueues } from '../../src/server/tables/queue/commit-queues.ts'
+import { ShardRouter } from '../../src/server/tables/shard-router.ts'
+import { outcomeOfReply } from '../../src/state/keys/transactions/atomic-outcome.ts'
+import { ShardStep } from '../../src/state/tables/shard/execute-shard.ts'
+import { isAccepted } from '../../src/state/tables/shard/guarded-write.ts'
 
 export type CommitCounts = {
   frames: number

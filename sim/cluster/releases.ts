@@ -9,8 +9,8 @@
 import assert from 'node:assert/strict'
 import { CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
 import type { Context, Machine } from '../../src/base/machine.ts'
-import type { KvCommand } from '../../src/kv/command.ts'
-import { makeMachines } from '../../src/server/machines.ts'
+import { makeMachines } from '../../src/server/routing/machines.ts'
+import type { KvCommand } from '../../src/state/keys/command.ts'
 
 /** A release that knows every future version. */
 export const NEWEST_RELEASE = Number.MAX_SAFE_INTEGER

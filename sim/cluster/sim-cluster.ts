@@ -5,7 +5,7 @@
 
 import type { GroupId } from '../../src/base/ids.ts'
 import type { DiskOperation } from '../../src/env/disk.ts'
-import type { NodeOptions } from '../../src/server/node-options.ts'
+import type { NodeOptions } from '../../src/server/node/node-options.ts'
 import { createSimNetwork, type SimNetwork } from '../network/network.ts'
 import type { SimObjectStore } from '../object-store/object-store.ts'
 import { createRaftChecker, type RaftChecker } from '../raft/raft-checker.ts'

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import { DiskFault, type DiskOperation } from '../../src/env/disk.ts'
-import { INDEX_DIRECTORY, type IndexDisk } from '../../src/server/collections/index-copies/index-directory.ts'
+import { INDEX_DIRECTORY, type IndexDisk } from '../../src/server/tables/index-copies/index-directory.ts'
 import type { SimRandom } from '../world/random.ts'
 
 const CALL_MS_MAX = 3

@@ -1,6 +1,6 @@
 /**
  * One host of the simulated cluster. Its disk outlives the successive processes that run on it. Each process
- * is the product's unmodified node (`server/node.ts`).
+ * is the product's unmodified node (`server/node/node.ts`).
  */
 
 import assert from 'node:assert/strict'
@@ -9,7 +9,6 @@ import { serveCalls } from '../../src/api/wire/serve-calls.ts'
 import type { GroupId, ReplicaId } from '../../src/base/ids.ts'
 import { makeNodeId } from '../../src/base/ids.ts'
 import { makeLogIndex } from '../../src/base/log-entry.ts'
-import { setLanguageLoaders } from '../../src/collections/text/language-libraries.ts'
 import type { Clock } from '../../src/env/clock.ts'
 import { sleep } from '../../src/env/clock.ts'
 import type { DiskOperation } from '../../src/env/disk.ts'
@@ -20,11 +19,12 @@ import { createRaft } from '../../src/raft/create-raft.ts'
 import type { Raft } from '../../src/raft/raft.ts'
 import { groupEngineName, groupOfDroppedEngine } from '../../src/replica/lifecycle/open-group.ts'
 import { LANGUAGE_PACKAGES } from '../../src/runtime/language-packages.ts'
-import { type CollectionViews, createLocalViews } from '../../src/server/collections/collection-views.ts'
-import { ViewHost } from '../../src/server/collections/view-host/view-host.ts'
-import { startNode } from '../../src/server/node.ts'
-import type { NodeOptions, RunningNode, World } from '../../src/server/node-options.ts'
-import { subStore } from '../../src/storage/objects/store-prefix.ts'
+import { subStore } from '../../src/server/backup/objects/store-prefix.ts'
+import { startNode } from '../../src/server/node/node.ts'
+import type { NodeOptions, RunningNode, World } from '../../src/server/node/node-options.ts'
+import { type CollectionViews, createLocalViews } from '../../src/server/views/collection-views.ts'
+import { ViewHost } from '../../src/server/views/view-host.ts'
+import { setLanguageLoaders } from '../../src/state/tables/text/language-libraries.ts'
 import { createSimHasher } from '../access/sim-hasher.ts'
 import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { isBug, watchLogger } from '../checkers/broken-assertions.ts'

@@ -3,8 +3,8 @@
  * nodes crash. A user with a random subset of the grants also commits, and must be denied unless it has all that it needs.
  */
 import assert from 'node:assert/strict'
-import { PermissionDenied } from '../../src/collections/request/request-error.ts'
-import { slotOf } from '../../src/kv/slot.ts'
+import { slotOf } from '../../src/state/keys/slot.ts'
+import { PermissionDenied } from '../../src/state/tables/request/request-error.ts'
 import { type Scenario, startScenario } from '../cluster/scenario.ts'
 import { sendPlacement } from '../regressions/cluster/operator.ts'
 import { DocumentClients } from '../workloads/document-clients.ts'

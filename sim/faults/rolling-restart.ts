@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP, type GroupId } from '../../src/base/ids.ts'
-import { findNotReady } from '../../src/server/http/http-routes.ts'
+import { findNotReady } from '../../src/server/monitoring/http/http-routes.ts'
 import type { NodeStatus } from '../../src/server/monitoring/node-status.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'

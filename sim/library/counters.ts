@@ -10,7 +10,11 @@ import { Application, type LibraryWorkload, type LibraryWorld } from './applicat
 import { rejectionOf } from './transactions.ts'
 
 export const COUNTED_TABLE = 'counted'
-const COUNTERS = { hashTag: COUNTED_TABLE, schema: { name: 'string', total: 'integer' }, unique: ['name'] } as const
+const COUNTERS = {
+  hashTag: COUNTED_TABLE,
+  schema: { name: 'string', total: 'integer' },
+  unique: ['name'],
+} as const
 const WRITERS = 3
 /** Simultaneous calls of one writer share a frame, and the frames of different writers form a chain of commands. */
 const CALLS_PER_ROUND = 12

@@ -1,7 +1,7 @@
 /** An ingestion pipeline with two tenants, for the simulator and for real processes (checkers/ingestion-oracle.ts). */
 import type { Database } from '../../src/api/api.ts'
 import type { Job, QueueSettings } from '../../src/api/queue-types.ts'
-import { statOf } from '../../src/kv/types/queue/queue-stats.ts'
+import { statOf } from '../../src/state/keys/types/queue/queue-stats.ts'
 import {
   BAD_CHUNK,
   CHUNKS,

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import type { Database } from '../../src/api/api.ts'
 import { sleep } from '../../src/env/clock.ts'
-import { LONG_READ_RECORDS } from '../../src/kv/whole-range.ts'
+import { LONG_READ_RECORDS } from '../../src/state/keys/whole-range.ts'
 import { type CallKind, CallOrderOracle } from '../checkers/call-order-oracle.ts'
 import { Application, failureOf, type LibraryWorkload, type LibraryWorld } from './application.ts'
 

@@ -4,8 +4,8 @@
  */
 
 import assert from 'node:assert/strict'
-import { slotOf } from '../../src/kv/slot.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../src/replica/common/group-options.ts'
+import { slotOf } from '../../src/state/keys/slot.ts'
 import { stopAndCheckOutbox } from '../checkers/outbox-records.ts'
 import { type Scenario, startScenario } from '../cluster/scenario.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'

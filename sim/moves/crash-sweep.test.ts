@@ -1,7 +1,7 @@
 /** Cuts the power after each log entry of a slot migration in turn, on real nodes in the simulator. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { slotOf } from '../../src/kv/slot.ts'
+import { slotOf } from '../../src/state/keys/slot.ts'
 import { type Scenario, startScenario } from '../cluster/scenario.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 

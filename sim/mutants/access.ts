@@ -1,8 +1,8 @@
 /** Bugs in the replication and revocation of users. */
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
-const DIRECTORY = 'src/server/access/user-directory.ts'
-const MAPPING = 'src/server/control/grant-mapping.ts'
+const DIRECTORY = 'src/server/control/access/user-directory.ts'
+const MAPPING = 'src/state/machines/grant-mapping.ts'
 
 function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
   return { name: `access-${name}`, source, edits, extra: 'users' }
@@ -16,7 +16,7 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
   bug(
     'change-ignores-its-revision',
     'a change applies only to the revision that it was planned on',
-    edit('src/auth/access-machine.ts', 'if (command.baseRevision !== head.revision)', 'if (false)'),
+    edit('src/state/auth/access-machine.ts', 'if (command.baseRevision !== head.revision)', 'if (false)'),
   ),
   bug(
     'revocation-misses-open-sessions',
@@ -36,6 +36,6 @@ export const ACCESS_MUTANTS: readonly Mutant[] = [
   tenantBug(
     'new-catalog-checked-against-old-grants',
     'a privilege check uses a catalog and grants that agree on names',
-    edit('src/server/collections/service/authorize.ts', 'state.revision >= accessRevision &&', ''),
+    edit('src/server/tables/service/authorize.ts', 'state.revision >= accessRevision &&', ''),
   ),
 ]

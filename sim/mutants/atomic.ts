@@ -1,8 +1,8 @@
 /** Bugs in atomic commits. Each has a directed test (directed-tests.ts). */
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
-const APPLY = 'src/kv/transactions/execute-atomic.ts'
-const GATEWAY = 'src/server/collections/commits/resolve-statements.ts'
+const APPLY = 'src/state/keys/transactions/execute-atomic.ts'
+const GATEWAY = 'src/server/tables/commits/resolve-statements.ts'
 
 function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
   return { name: `atomic-${name}`, source, edits, extra: 'documents' }
@@ -17,7 +17,7 @@ export const ATOMIC_MUTANTS: readonly Mutant[] = [
   bug(
     'scope-check-skipped',
     'a group applies a commit only if it serves the slots of its shards',
-    edit('src/kv/slots/out-of-scope.ts', 'of command.atomic.shards)', 'of [])'),
+    edit('src/state/keys/slots/out-of-scope.ts', 'of command.atomic.shards)', 'of [])'),
   ),
   bug(
     'grant-check-skipped',

@@ -2,7 +2,7 @@
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
 const PROOF = { file: 'sim/backup/run-proof.test.ts', title: 'reports a sound backup only if it restores' }
-const CHAINS = 'src/storage/backup/backup-chains.test.ts'
+const CHAINS = 'src/server/backup/create/backup-chains.test.ts'
 
 type Bug = readonly [name: string, source: string, test: typeof PROOF, edit: Edit]
 
@@ -11,31 +11,35 @@ const BUGS: readonly Bug[] = [
     'base-not-checked',
     'no backup succeeds on top of missing objects',
     PROOF,
-    edit('src/storage/backup/backup-base.ts', ': checkStored(source, run))', ': null)'),
+    edit('src/server/backup/create/backup-base.ts', ': checkStored(source, run))', ': null)'),
   ],
   [
     'recorded-damage-ignored',
     'the backup after damage needs none of the damaged objects',
     PROOF,
-    edit('src/storage/backup/backup-base.ts', 'damageByBackup(backups, proof).has(newest.name)', 'false'),
+    edit(
+      'src/server/backup/create/backup-base.ts',
+      'damageByBackup(backups, proof).has(newest.name)',
+      'false',
+    ),
   ],
   [
     'proof-without-reading',
     'the proof of a run is the time at which its chunks were read',
     PROOF,
-    edit('src/server/backup/read-due-objects.ts', 'chunks.slice(at, at + STEP_CHUNKS)', '[]'),
+    edit('src/server/backup/service/read-due-objects.ts', 'chunks.slice(at, at + STEP_CHUNKS)', '[]'),
   ],
   [
     'damage-starts-no-backup',
     'a good backup follows damage by itself',
     PROOF,
-    edit('src/server/backup/backup-service.ts', '=== this.#prover.damagedBackup', '=== null'),
+    edit('src/server/backup/service/backup-service.ts', '=== this.#prover.damagedBackup', '=== null'),
   ],
   [
     'merge-drops-tombstones',
     'a merged run still hides the deleted records of older runs',
     { file: CHAINS, title: 'each backup restores its own state' },
-    edit('src/storage/objects/run-reader.ts', 'value === null && !keepsTombstones', 'value === null'),
+    edit('src/server/backup/objects/run-reader.ts', 'value === null && !keepsTombstones', 'value === null'),
   ],
   [
     'reply-without-lease',
@@ -52,7 +56,7 @@ const BUGS: readonly Bug[] = [
     'a late upload cannot follow the state that the successor restored',
     handover('an upload that arrives after the takeover'),
     edit(
-      'src/server/handover/staged-restore.ts',
+      'src/server/backup/handover/staged-restore.ts',
       'const head = await archive.header(last)',
       'const head = await archive.header(last)\n      if (last > 0) return head',
     ),
@@ -61,14 +65,14 @@ const BUGS: readonly Bug[] = [
     'ahead-of-archive',
     'under the lease, the archive has every write of a backup',
     handover('a crash right after a backup'),
-    edit('src/server/backup/backup-service.ts', 'await this.#awaitArchive()', 'await null'),
+    edit('src/server/backup/service/backup-service.ts', 'await this.#awaitArchive()', 'await null'),
   ],
   [
     'skip-not-stored',
     'the skip of IDs is stored before an ID is generated',
     handover('successive crashes before an upload'),
     edit(
-      'src/server/handover/sole-writer.ts',
+      'src/server/backup/handover/sole-writer.ts',
       '!takeover.isStored || takeover.mayHaveLostIds',
       '!takeover.isStored',
     ),
@@ -77,7 +81,7 @@ const BUGS: readonly Bug[] = [
     'stores-not-fenced',
     'a replaced instance stores no manifest',
     handover('a backup that a frozen instance completes'),
-    edit('src/server/handover/fenced-stores.ts', 'if (!CHUNK.test(name)) await lease.confirm()', ''),
+    edit('src/server/backup/lease/fenced-stores.ts', 'if (!CHUNK.test(name)) await lease.confirm()', ''),
   ],
 ]
 

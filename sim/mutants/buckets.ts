@@ -9,14 +9,14 @@ export const BUCKET_MUTANTS: readonly Mutant[] = [
   bug(
     'served-after-move',
     'a group that lists its buckets rejects all others',
-    'src/kv/slots/scope.ts',
+    'src/state/keys/slots/scope.ts',
     'if (!listsBuckets(ranges)) serves.fill',
     'serves.fill',
   ),
   bug(
     'changes-not-sent',
     'the writes during the copy of a bucket reach its new group',
-    'src/server/moves/slot-mover.ts',
+    'src/server/placement/moves/slot-mover.ts',
     'slot !== null && slot >= first',
     'slot !== null && !isBucketSlot(slot) && slot >= first',
   ),

@@ -46,12 +46,14 @@ const SOLE_NODE_BUGS: readonly Mutant[] = [
     name: 'restore-ignores-clock-offset',
     source:
       'Holdfast: a restore into a node whose clock was once ahead succeeds, and all its rows have expired',
-    edits: [edit('src/server/collections/snapshots/restore-jobs.ts', 'ageShiftSeconds(job, source)', '0')],
+    edits: [edit('src/server/backup/snapshots/restore-jobs.ts', 'ageShiftSeconds(job, source)', '0')],
   },
   {
     name: 'archive-ignores-clock-jump',
     source: 'Holdfast: a restore reports its time as reached, but lacks every write since a jump',
-    edits: [edit('src/server/archive/archive-writer.ts', 'followsClockJump ? null : previous', 'previous')],
+    edits: [
+      edit('src/server/backup/archive/archive-writer.ts', 'followsClockJump ? null : previous', 'previous'),
+    ],
   },
 ]
 

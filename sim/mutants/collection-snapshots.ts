@@ -1,9 +1,9 @@
 /** Bugs in collection snapshots, their garbage collection and restore jobs. */
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
-const SNAPSHOTS = 'src/server/collections/snapshots'
-const STEPS = 'src/collections/shard/snapshot-steps.ts'
-const SHARD = 'src/collections/shard/execute-shard.ts'
+const SNAPSHOTS = 'src/server/backup/snapshots'
+const STEPS = 'src/state/tables/shard/snapshot-steps.ts'
+const SHARD = 'src/state/tables/shard/execute-shard.ts'
 
 function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
   return { name: `collection-snapshot-${name}`, source, edits, extra: 'collections' }
@@ -41,18 +41,18 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
   bug(
     'lagging-replica-loads-a-partial-shard',
     'a replica serves a restored shard only when it has all of it',
-    edit('src/server/collections/feeds/shard-feed.ts', 'head.next < this.#restoredNext', 'false'),
+    edit('src/server/tables/feeds/shard-feed.ts', 'head.next < this.#restoredNext', 'false'),
   ),
   bug(
     'catalog-change-is-not-logged',
     'the change log of the catalog lists the entries that each version changed',
-    edit('src/collections/catalog/working-set.ts', 'changed.map(([id]) => id)', '[]'),
+    edit('src/state/tables/catalog/working-set.ts', 'changed.map(([id]) => id)', '[]'),
   ),
   bug(
     'failed-target-is-kept',
     'a failed restore removes its target',
     edit(
-      'src/collections/snapshot/change-restores.ts',
+      'src/state/tables/snapshot/change-restores.ts',
       'collections: { ...collections, dropped }',
       'collections',
     ),
@@ -61,7 +61,7 @@ export const COLLECTION_SNAPSHOT_MUTANTS: readonly Mutant[] = [
     'compaction-ignores-the-pin',
     'records below a cut are immutable until they are exported',
     edit(SHARD, 'Number(first) < pinnedBelow(pins)', 'false'),
-    edit('src/server/collections/feeds/shard-feed.ts', 'return this.#pinnedBelow ?? 0', 'return 0'),
+    edit('src/server/tables/feeds/shard-feed.ts', 'return this.#pinnedBelow ?? 0', 'return 0'),
   ),
   bug(
     'drop-ignores-the-pin',

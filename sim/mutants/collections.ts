@@ -8,7 +8,7 @@ const BUGS: readonly Mutant[] = [
       'docs/internals/formats/collections.md: a strongly consistent read sees every write acknowledged before it',
     edits: [
       edit(
-        'src/server/collections/shard-reader.ts',
+        'src/server/tables/shard-reader.ts',
         'isStrong ? await (early ?? this.nextSequence(shard)) :',
         'isStrong ? Math.min(1, await (early ?? this.nextSequence(shard))) :',
       ),
@@ -19,7 +19,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a read returns a value from a corrupt file',
     edits: [
       edit(
-        'src/collections/view/long-values.ts',
+        'src/state/tables/view/long-values.ts',
         'checksum !== this.#checksums[rows[one] as number]',
         'checksum < 0',
       ),
@@ -30,7 +30,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a value that could not be written to its file must stay in memory',
     edits: [
       edit(
-        'src/collections/view/long-values.ts',
+        'src/state/tables/view/long-values.ts',
         'write(bytes, start)',
         'write(new Uint8Array(bytes.length), start)',
       ),
@@ -41,17 +41,17 @@ const BUGS: readonly Mutant[] = [
     source: 'docs/internals/formats/collections.md: a tombstone removes the earlier rows with its key',
     edits: [
       edit(
-        'src/collections/view/shard-view.ts',
+        'src/state/tables/view/shard-view.ts',
         '  #time: HybridTime = 0n\n',
         '  #time: HybridTime = 0n\n  readonly #deleted: Rows[] = []\n',
       ),
       edit(
-        'src/collections/view/shard-view.ts',
+        'src/state/tables/view/shard-view.ts',
         '      this.#delete(batch.rows)\n',
         '      this.#delete(batch.rows)\n      this.#deleted.push(batch.rows)\n',
       ),
       edit(
-        'src/collections/view/shard-view.ts',
+        'src/state/tables/view/shard-view.ts',
         "    if (batch.kind === 'rows') this.#insert(batch.rows, batch.partition)\n",
         "    if (batch.kind === 'rows') {\n      this.#insert(batch.rows, batch.partition)\n      for (const rows of this.#deleted.splice(0)) this.#delete(rows)\n    }\n",
       ),
@@ -61,8 +61,8 @@ const BUGS: readonly Mutant[] = [
     name: 'deletion-overlooks-new-rows',
     source: 'a delete by filter finds its rows with a read that may be stale',
     edits: [
-      edit('src/server/collections/statements/gateway-store.ts', 'await this.attempt.begin()', '1'),
-      edit('src/server/collections/shard-reader.ts', 'sequence ?? 1', '1'),
+      edit('src/server/tables/statements/gateway-store.ts', 'await this.attempt.begin()', '1'),
+      edit('src/server/tables/shard-reader.ts', 'sequence ?? 1', '1'),
     ],
   },
   {
@@ -70,7 +70,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a paged read of the state skips the first record of the next page',
     edits: [
       edit(
-        'src/server/collections/feeds/shard-pages.ts',
+        'src/server/tables/feeds/shard-pages.ts',
         'from: prefix + batchKey(next),',
         'from: prefix + batchKey(next === 1 ? 1 : next + 1),',
       ),
@@ -83,7 +83,7 @@ const BUGS: readonly Mutant[] = [
       'a snapshot replaces the state, but the derived view is kept, so record batches are applied twice',
     edits: [
       edit(
-        'src/server/collections/feeds/shard-feed.ts',
+        'src/server/tables/feeds/shard-feed.ts',
         '    this.#world.views.open(this.shard, this.#viewDefinition())\n    this.#isOpen',
         '    if (this.#run === 1) this.#world.views.open(this.shard, this.#viewDefinition())\n    this.#isOpen',
       ),
@@ -94,11 +94,7 @@ const BUGS: readonly Mutant[] = [
     needsCluster: true,
     source: 'a shard moves, but its in-memory view keeps following the old group',
     edits: [
-      edit(
-        'src/server/collections/feeds/shard-feeds.ts',
-        '!isWanted || !this.#belongs(feed, group)',
-        '!isWanted',
-      ),
+      edit('src/server/tables/feeds/shard-feeds.ts', '!isWanted || !this.#belongs(feed, group)', '!isWanted'),
     ],
   },
   {
@@ -107,7 +103,7 @@ const BUGS: readonly Mutant[] = [
     source: 'slot migration: the source must delete the moved slots, as its last step',
     edits: [
       edit(
-        'src/kv/slots/import-records.ts',
+        'src/state/keys/slots/import-records.ts',
         '...companionRangesOfSlots(first, last, limit)]',
         '...companionRangesOfSlots(first, first - 1, limit)]',
       ),
@@ -130,7 +126,7 @@ const BUGS: readonly Mutant[] = [
     source: 'an incremental removal stops after its first step',
     edits: [
       edit(
-        'src/server/collections/dropped-collections.ts',
+        'src/server/tables/dropped-collections.ts',
         '      if (removed < STEP_BATCHES) return true\n',
         '      if (removed <= STEP_BATCHES) return true\n',
       ),
@@ -141,7 +137,7 @@ const BUGS: readonly Mutant[] = [
     source: 'compaction drops deleted rows from segments, but an index keeps the old row positions',
     edits: [
       edit(
-        'src/server/collections/view-host/vector-indexes/segment-indexes.ts',
+        'src/server/views/vector-indexes/segment-indexes.ts',
         'index.renumber(segment, kept)',
         'void [index, segment, kept]',
       ),
@@ -153,7 +149,7 @@ const BUGS: readonly Mutant[] = [
     source: 'an index covers the first rows of a segment; later rows must be scanned',
     edits: [
       edit(
-        'src/collections/view/search/search-segment.ts',
+        'src/state/tables/view/search/search-segment.ts',
         '  const covered = approximate?.covered ?? 0\n',
         '  const covered = approximate === null ? 0 : searched.count\n',
       ),
@@ -164,12 +160,12 @@ const BUGS: readonly Mutant[] = [
     source: 'a non-atomic counter update gives a concurrent reader the same IDs',
     edits: [
       edit(
-        'src/server/collections/collection-catalog.ts',
+        'src/server/tables/collection-catalog.ts',
         "    const reply = await this.#propose({ kind: 'allocateRowIds', count: skipped + size })\n",
         "    const nextRowId = (await this.read()).nextRowId + skipped + size\n    const reply = await this.#propose({ kind: 'allocateRowIds', count: skipped + size })\n",
       ),
       edit(
-        'src/server/collections/collection-catalog.ts',
+        'src/server/tables/collection-catalog.ts',
         '    const { nextRowId } = updateIn(reply).header\n',
         '',
       ),
@@ -180,7 +176,7 @@ const BUGS: readonly Mutant[] = [
     source: 'Holdfast: a node resolves a name with a stale catalog after another collection has taken it',
     edits: [
       edit(
-        'src/server/collections/commits/write-once.ts',
+        'src/server/tables/commits/write-once.ts',
         '= await readCatalogForWrite(call, [target])',
         '= call.catalog.known.collections.some(({ name }) => name === target.collection_name) ? call.catalog.known : await call.catalog.read()',
       ),
@@ -189,14 +185,14 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'strong-read-goes-by-an-old-catalog',
     source: 'Holdfast: a read returns the newest rows of the collection that previously had the name',
-    edits: [edit('src/server/collections/service/read-rows.ts', ' && !isStrongRead(known, consistency)', '')],
+    edits: [edit('src/server/tables/service/read-rows.ts', ' && !isStrongRead(known, consistency)', '')],
   },
   {
     name: 'filtered-delete-is-unguarded',
     source: 'a delete by filter removes a row that a concurrent upsert changed',
     edits: [
       edit(
-        'src/server/collections/statements/shard-attempt.ts',
+        'src/server/tables/statements/shard-attempt.ts',
         'if (sequence !== null) guards.unchangedSince',
         "if (sequence !== null && !(batches.length > 0 && batches.every((one) => one.kind === 'deletion' || one.insertedRows === 0))) guards.unchangedSince",
       ),
@@ -207,7 +203,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a partial upsert overwrites a concurrent update of another field',
     edits: [
       edit(
-        'src/server/collections/statements/shard-attempt.ts',
+        'src/server/tables/statements/shard-attempt.ts',
         'if (sequence !== null) guards.unchangedSince',
         "if (sequence !== null && !batches.some((one) => one.kind === 'rows' || one.insertedRows > 0)) guards.unchangedSince",
       ),
@@ -218,7 +214,7 @@ const BUGS: readonly Mutant[] = [
     source: 'a partial upsert restores the fields of a row deleted after its read',
     edits: [
       edit(
-        'src/collections/shard/written-keys.ts',
+        'src/state/tables/shard/written-keys.ts',
         "batch.kind === 'expiry'",
         "batch.kind === 'expiry' || batch.kind === 'deletion'",
       ),
@@ -227,14 +223,14 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'compound-index-searches-wrong-column',
     source: 'a lookup in a compound index compares its ranges with the keys of another column',
-    edits: [edit('src/collections/scalar-index/search-run.ts', 'columns[column] as', 'columns.at(-1) as')],
+    edits: [edit('src/state/tables/scalar-index/search-run.ts', 'columns[column] as', 'columns.at(-1) as')],
   },
   {
     name: 'retried-write-is-applied-again',
     source: 'a shard recognises a retry and still appends its record batches',
     edits: [
       edit(
-        'src/collections/shard/guarded-write.ts',
+        'src/state/tables/shard/guarded-write.ts',
         'earlier === null && batches.length > 0',
         'batches.length > 0',
       ),

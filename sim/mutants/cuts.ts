@@ -1,8 +1,8 @@
 /** Bugs in the consistent cuts of backups, restore points and snapshots. */
 import { type Edit, edit, type Mutant } from './mutant.ts'
 
-const FROZEN_GROUPS = 'src/server/backup/frozen-groups.ts'
-const COLLECT_ROUND = 'src/server/archive/collect-round.ts'
+const FROZEN_GROUPS = 'src/server/backup/freeze/frozen-groups.ts'
+const COLLECT_ROUND = 'src/server/backup/archive/collect-round.ts'
 
 function bug(name: string, source: string, ...edits: readonly Edit[]): Mutant {
   return { name: `cuts-${name}`, source, edits }
@@ -31,11 +31,11 @@ export const CUT_MUTANTS: readonly Mutant[] = [
   bug(
     'clock-skew-ignored',
     "timestamps of different leaders do not order their groups' writes",
-    edit('src/server/archive/replay-plan.ts', 'latestSafeTimeMs(stamped, atMs, skewMs)', 'atMs'),
+    edit('src/server/backup/restore/replay-plan.ts', 'latestSafeTimeMs(stamped, atMs, skewMs)', 'atMs'),
   ),
   bug(
     'shards-pinned-independently',
     'a snapshot pins all shards at one cut',
-    edit('src/server/collections/snapshots/snapshot-api.ts', 'shardCount === 1 ||', 'true ||'),
+    edit('src/server/backup/snapshots/snapshot-api.ts', 'shardCount === 1 ||', 'true ||'),
   ),
 ]

@@ -17,7 +17,7 @@ import { RECOVERY_TESTS } from './recoveries.ts'
 import { REPLACEMENT_TESTS } from './replacements.ts'
 
 const BATCHES = 'sim/regressions/library/read-batches.test.ts'
-const PROGRAMS = 'src/server/collections/view-host/run-program.test.ts'
+const PROGRAMS = 'src/server/views/run-program.test.ts'
 const RECEIPTS = 'sim/regressions/library/commit-receipts.test.ts'
 const CALLBACKS = 'sim/regressions/library/transaction-callbacks.test.ts'
 const CONTENTION = 'sim/regressions/library/transaction-contention.test.ts'
@@ -28,11 +28,11 @@ const PROTOCOL = 'sim/regressions/library/transaction-protocol.test.ts'
 
 export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'abandoned-move-begins-again': {
-    file: 'src/kv/slots/moves.test.ts',
+    file: 'src/state/keys/slots/moves.test.ts',
     title: 'cannot restart a finished move',
   },
   'access-new-catalog-checked-against-old-grants': {
-    file: 'src/server/collections/milvus/rbac/authorize.test.ts',
+    file: 'src/server/gateway/milvus/rbac/authorize.test.ts',
     title: 'is not checked against older grants',
   },
   'applied-while-a-snapshot-is-installed': {
@@ -59,11 +59,11 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'replaced before it is written',
   },
   'atomic-rollback-skipped': {
-    file: 'src/kv/transactions/execute-atomic.test.ts',
+    file: 'src/state/keys/transactions/execute-atomic.test.ts',
     title: 'a failed command discards the rows',
   },
   'atomic-scope-check-skipped': {
-    file: 'src/kv/transactions/execute-atomic.test.ts',
+    file: 'src/state/keys/transactions/execute-atomic.test.ts',
     title: 'unless it serves the slots of its shards',
   },
   ...BACKUP_TESTS,
@@ -89,7 +89,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'long values stay correct',
   },
   'expired-by-the-reader-clock': {
-    file: 'src/kv/machine.test.ts',
+    file: 'src/state/keys/machine.test.ts',
     title: 'a query waits for logical time to advance',
   },
   'flush-amid-an-entry': {
@@ -105,19 +105,19 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'every bit flip is detected, and no corrupt frame is delivered',
   },
   'collection-snapshot-catalog-change-is-not-logged': {
-    file: 'src/server/collections/collection-catalog.test.ts',
+    file: 'src/server/tables/collection-catalog.test.ts',
     title: 'a change and its distribution',
   },
   'frozen-slots-still-served': {
-    file: 'src/kv/slots/moves.test.ts',
+    file: 'src/state/keys/slots/moves.test.ts',
     title: 'is served by at most one group at a time, and the other group redirects to it',
   },
   'index-outlives-its-segment': {
-    file: 'src/server/collections/view-host/vector-indexes/segment-indexes.test.ts',
+    file: 'src/server/views/vector-indexes/segment-indexes.test.ts',
     title: 'an index serves a compacted segment',
   },
   'last-changes-not-sent-and-not-missed': {
-    file: 'src/server/moves/moving-slots.test.ts',
+    file: 'src/server/placement/moves/moving-slots.test.ts',
     title: 'a client that increments a counter during moves',
   },
   'library-drain-drops-reply': {
@@ -125,9 +125,12 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'is not quiescent while a reply awaits its flush',
   },
   'library-redirected-write-overtaken': { file: PINNED, title: 'a slot that has just returned' },
-  'v1-value-limit-forgotten': { file: 'src/server/upgrade/upgrade.test.ts', title: 'version-1 entries' },
+  'v1-value-limit-forgotten': {
+    file: 'src/server/control/upgrade/upgrade.test.ts',
+    title: 'version-1 entries',
+  },
   'old-version-rises-beside-older-release': {
-    file: 'src/server/upgrade/upgrade.test.ts',
+    file: 'src/server/control/upgrade/upgrade.test.ts',
     title: 'an old version rises',
   },
   'library-pinned-slots-move': { file: PINNED, title: 'move only by force' },
@@ -136,27 +139,27 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'that timed out is not applied after a later write',
   },
   'library-queue-concurrency-per-claim': {
-    file: 'src/kv/types/queue/queue-controls.test.ts',
+    file: 'src/state/keys/types/queue/queue-controls.test.ts',
     title: 'the concurrency limits',
   },
   'library-queue-final-job-early': {
-    file: 'src/kv/types/queue/queue-controls.test.ts',
+    file: 'src/state/keys/types/queue/queue-controls.test.ts',
     title: 'a final job waits',
   },
   'library-queue-group-keeps-turn': {
-    file: 'src/kv/types/queue/queue-controls.test.ts',
+    file: 'src/state/keys/types/queue/queue-controls.test.ts',
     title: 'take turns within a priority',
   },
   'library-queue-group-limit-exceeded': {
-    file: 'src/kv/types/queue/queue-controls.test.ts',
+    file: 'src/state/keys/types/queue/queue-controls.test.ts',
     title: 'the concurrency limits',
   },
   'library-queue-rate-window-forgotten': {
-    file: 'src/kv/types/queue/queue-controls.test.ts',
+    file: 'src/state/keys/types/queue/queue-controls.test.ts',
     title: 'the rate limit is a sliding window',
   },
   'library-read-overtakes-retried-read': {
-    file: 'src/server/redis/command-order.test.ts',
+    file: 'src/server/gateway/redis/command-order.test.ts',
     title: 'a read that was answered early is repeated',
   },
   'library-recorded-pop-abandoned': {
@@ -208,7 +211,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a reply returns the tagged command',
   },
   'replica-dropped-by-an-old-catalog': {
-    file: 'src/cluster/growing.test.ts',
+    file: 'src/state/cluster/growing.test.ts',
     title: 'a catalog that predates a group',
   },
   'retried-insert-reports-new-keys': {
@@ -224,7 +227,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'sequence numbers increase, and tags carry the lowest unacknowledged one',
   },
   'sessions-stay-behind': {
-    file: 'src/kv/slots/moves.test.ts',
+    file: 'src/state/keys/slots/moves.test.ts',
     title: 'keeps its deduplication sessions, so the target does not repeat a command',
   },
   'waiter-keyed-by-index-only': {
@@ -236,7 +239,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'proposals covered by a snapshot fail as unknown, and later ones complete',
   },
   'slots-stay-in-a-removed-group': {
-    file: 'src/cluster/growing.test.ts',
+    file: 'src/state/cluster/growing.test.ts',
     title: 'a removed group gives up its slots',
   },
   'snapshot-acknowledged-before-installed': {
@@ -248,7 +251,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a snapshot carries the applied index of its engine snapshot, even if the sender applies',
   },
   'source-removes-before-the-target-has-all': {
-    file: 'src/kv/slots/moves.test.ts',
+    file: 'src/state/keys/slots/moves.test.ts',
     title: 'the source keeps the records of frozen slots',
   },
   'rows-update-erases-new-field': {
@@ -289,7 +292,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'claim-blocks-shard': { file: CONTENTION, title: 'delays no other tenant' },
   'claim-bypassed-early': { file: CONTENTION, title: 'delays no other tenant' },
   'claim-favours-younger': { file: CONTENTION, title: 'hot rows and hot keys' },
-  'claim-never-expires': { file: 'src/collections/shard/claims.test.ts', title: 'until its lease expires' },
+  'claim-never-expires': { file: 'src/state/tables/shard/claims.test.ts', title: 'until its lease expires' },
   'read-snapshot-ignores-catalog': { file: READ_ONLY, title: 'loses only' },
   'read-snapshot-ignores-reload': { file: READ_ONLY, title: 'loses only' },
   'read-snapshot-ignores-scope': { file: READ_ONLY, title: 'did not serve' },
@@ -301,15 +304,15 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'callback-shares-arguments': { file: CALLBACKS, title: 'copy their arguments' },
   'read-snapshot-skips-loading': { file: READ_ONLY, title: 'waits for loading' },
   'preload-ignores-changed-records': {
-    file: 'src/server/collections/feeds/shard-feed.test.ts',
+    file: 'src/server/tables/feeds/shard-feed.test.ts',
     title: 'a preloaded view',
   },
   'preload-ignores-outdated-page': {
-    file: 'src/server/collections/feeds/shard-feed.test.ts',
+    file: 'src/server/tables/feeds/shard-feed.test.ts',
     title: 'a preloaded view',
   },
   'handover-drops-early-writes': {
-    file: 'src/server/collections/feeds/shard-feed.test.ts',
+    file: 'src/server/tables/feeds/shard-feed.test.ts',
     title: 'a handover keeps',
   },
   'move-ignores-cold-views': {
@@ -356,7 +359,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'transactions-equality-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-range-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'read-snapshot-exceeds-limit': {
-    file: 'src/server/collections/view-host/view-pins.test.ts',
+    file: 'src/server/views/view-pins.test.ts',
     title: 'beyond the memory limit',
   },
 }

@@ -2,10 +2,10 @@
 import type { Mutant } from './mutant.ts'
 import { bug } from './scripted.ts'
 
-const EXECUTOR = 'src/collections/executor'
-const SERVER = 'src/server/collections'
-const EQUALITY_LOOKUP = 'src/collections/view/equality-lookup.ts'
-const VIEW_STORE = `${SERVER}/view-host/view-store.ts`
+const EXECUTOR = 'src/state/tables/executor'
+const SERVER = 'src/server/tables'
+const EQUALITY_LOOKUP = 'src/state/tables/view/equality-lookup.ts'
+const VIEW_STORE = 'src/server/views/view-store.ts'
 
 export const EXECUTOR_MUTANTS: readonly Mutant[] = [
   bug(

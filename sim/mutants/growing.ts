@@ -25,7 +25,7 @@ export const GROWING_MUTANTS: readonly Mutant[] = [
     source: 'MIT 6.824: shards orphaned by Leave',
     edits: [
       edit(
-        'src/cluster/placement.ts',
+        'src/state/cluster/placement.ts',
         'return isDone ? catalog : level(',
         'return isDone || catalog.moves.length === 0 ? catalog : level(',
       ),
@@ -34,6 +34,6 @@ export const GROWING_MUTANTS: readonly Mutant[] = [
   {
     name: 'replica-dropped-by-an-old-catalog',
     source: 'Jepsen RethinkDB 2.2.3: a delayed configuration deletes the Raft state of an active replica',
-    edits: [edit('src/cluster/groups.ts', ' && group < nextGroup && ', ' && nextGroup > 0 && ')],
+    edits: [edit('src/state/cluster/groups.ts', ' && group < nextGroup && ', ' && nextGroup > 0 && ')],
   },
 ]

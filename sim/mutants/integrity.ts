@@ -1,19 +1,19 @@
 /** Bugs in unique constraints with options and in references. The `integrity` simulation or a directed test must find each. */
 import { type DirectedTest, edit, type Mutant } from './mutant.ts'
 
-const KEEPER = 'src/collections/executor/reference-keeper.ts'
-const RELATED = 'src/collections/executor/related-rows.ts'
+const KEEPER = 'src/state/tables/executor/reference-keeper.ts'
+const RELATED = 'src/state/tables/executor/related-rows.ts'
 
 export const INTEGRITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'integrity-watch-unfolded',
     source: 'a replica folds the strings of written rows before it compares them with a watch',
-    edits: [edit('src/collections/shard/watches.ts', '(fields[at] as number) < 0', 'false')],
+    edits: [edit('src/state/tables/shard/watches.ts', '(fields[at] as number) < 0', 'false')],
   },
   {
     name: 'integrity-where-unchecked',
     source: "an update that brings a row under a constraint's where checks the constraint",
-    edits: [edit('src/collections/executor/draft.ts', 'fieldsReadBy(rule).some', 'rule.fields.some')],
+    edits: [edit('src/state/tables/executor/draft.ts', 'fieldsReadBy(rule).some', 'rule.fields.some')],
   },
   {
     name: 'integrity-parent-unchecked',
@@ -48,12 +48,12 @@ export const INTEGRITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'integrity-deletion-watch-misses-tombstones',
     source: 'a replica matches a tombstone with the watch of a parent',
-    edits: [edit('src/collections/shard/watches.ts', 'isDeletion && rows.columns.size > 1', 'isDeletion')],
+    edits: [edit('src/state/tables/shard/watches.ts', 'isDeletion && rows.columns.size > 1', 'isDeletion')],
   },
   {
     name: 'integrity-fence-admits-deletes',
     source: 'a shard refuses a delete that was planned before the table had children',
-    edits: [edit('src/collections/shard/guarded-write.ts', ' || fence.coversDeletes', '')],
+    edits: [edit('src/state/tables/shard/guarded-write.ts', ' || fence.coversDeletes', '')],
   },
 ]
 

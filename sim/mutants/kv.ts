@@ -7,11 +7,11 @@ export const KV_MUTANTS: readonly Mutant[] = [
     source: 'eRaft; MIT 6.824: duplicates after a retry',
     edits: [
       edit(
-        'src/kv/sessions/session.ts',
+        'src/state/keys/sessions/session.ts',
         '  if (run !== null) {\n    if (run.reply',
         '  if (run !== null && tag.sequence < 0) {\n    if (run.reply',
       ),
-      edit('src/kv/sessions/session-record.ts', '  assert(findRun(runs, sequence) === null)\n', ''),
+      edit('src/state/keys/sessions/session-record.ts', '  assert(findRun(runs, sequence) === null)\n', ''),
     ],
   },
   {
@@ -19,7 +19,7 @@ export const KV_MUTANTS: readonly Mutant[] = [
     source: 'Raft thesis 6.3, read as one reply per client: pipelined writes run twice',
     edits: [
       edit(
-        'src/kv/sessions/session.ts',
+        'src/state/keys/sessions/session.ts',
         'const kept = dropBelow(record.runs, lowest)',
         'const kept = dropBelow(record.runs, tag.sequence)',
       ),
@@ -30,7 +30,7 @@ export const KV_MUTANTS: readonly Mutant[] = [
     source: 'a retry gets a different reply than the first attempt',
     edits: [
       edit(
-        'src/kv/sessions/session.ts',
+        'src/state/keys/sessions/session.ts',
         '  const stored = formatReply(reply)\n',
         '  const stored = STORED_OK\n',
       ),
@@ -40,7 +40,11 @@ export const KV_MUTANTS: readonly Mutant[] = [
     name: 'watch-not-compared',
     source: 'check-and-set that sets without checking: lost updates',
     edits: [
-      edit('src/kv/transactions/execute-transaction.ts', '&& entry.revision ===', '&& entry.revision >='),
+      edit(
+        'src/state/keys/transactions/execute-transaction.ts',
+        '&& entry.revision ===',
+        '&& entry.revision >=',
+      ),
     ],
   },
   {
@@ -48,7 +52,7 @@ export const KV_MUTANTS: readonly Mutant[] = [
     source: 'Redis: a key whose TTL was extended is deleted at its old expiry time',
     edits: [
       edit(
-        'src/kv/transaction.ts',
+        'src/state/keys/transaction.ts',
         `    if (before !== NO_EXPIRY) this.write(slot, expiryIndexKey(before, slot, key, database), null, '')\n`,
         '',
       ),
@@ -59,7 +63,7 @@ export const KV_MUTANTS: readonly Mutant[] = [
     source: 'Redis: lazy expiry forgotten on one path',
     edits: [
       edit(
-        'src/kv/transaction.ts',
+        'src/state/keys/transaction.ts',
         '    if (expireMs <= this.timeMs) return true\n',
         '    if (expireMs <= this.timeMs) return false\n',
       ),
@@ -70,7 +74,7 @@ export const KV_MUTANTS: readonly Mutant[] = [
     source: 'expiry seen early, then undone by a slower clock',
     edits: [
       edit(
-        'src/kv/transaction.ts',
+        'src/state/keys/transaction.ts',
         '    if (expireMs <= this.#clockMs && expireMs > this.#needTimeMs) this.#needTimeMs = expireMs\n    return false\n',
         '    return expireMs <= this.#clockMs\n',
       ),

@@ -9,13 +9,13 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'overtaken-write-applied',
     'a resent write is refused once a later write of its handle has been applied',
-    edit('src/kv/sessions/session.ts', 'if (isOvertaken) return', 'if (false) return'),
+    edit('src/state/keys/sessions/session.ts', 'if (isOvertaken) return', 'if (false) return'),
   ),
   {
     ...bug(
       'redirected-write-overtaken',
       'a write that follows its slot back to the first group is not refused',
-      edit('src/kv/sessions/session.ts', 'const next = isSettling ?', 'const next = false ?'),
+      edit('src/state/keys/sessions/session.ts', 'const next = isSettling ?', 'const next = false ?'),
     ),
     isDirectedOnly: true,
   },
@@ -23,7 +23,7 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
     ...bug(
       'pinned-slots-move',
       'a command moves pinned key slots only if it is forced',
-      edit('src/cluster/key-slots.ts', 'isForced ? null : pinReason(before)', 'null'),
+      edit('src/state/cluster/key-slots.ts', 'isForced ? null : pinReason(before)', 'null'),
     ),
     isDirectedOnly: true,
   },
@@ -44,7 +44,7 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'revision-newer-than-value',
     'the reads that follow a revision are repeated if it must go through the log',
-    edit('src/server/redis/read-order.ts', '    this.repeatFrom(read.serial)\n', ''),
+    edit('src/server/gateway/redis/read-order.ts', '    this.repeatFrom(read.serial)\n', ''),
   ),
   bug(
     'read-overtakes-long-read',
@@ -54,7 +54,7 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'read-overtakes-retried-read',
     'the reads that follow a retried read are repeated',
-    edit('src/server/redis/read-order.ts', 'if (last.serial >= oldest)', 'if (false)'),
+    edit('src/server/gateway/redis/read-order.ts', 'if (last.serial >= oldest)', 'if (false)'),
   ),
   bug(
     'resent-read-sees-later-write',
@@ -73,46 +73,46 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'lease-token-unchecked',
     'only the latest lease of a job can complete it',
-    edit('src/kv/types/queue/leases.ts', ' && job.token === identifier(token)', ''),
+    edit('src/state/keys/types/queue/leases.ts', ' && job.token === identifier(token)', ''),
   ),
   bug(
     'queue-rate-window-forgotten',
     'the rate limit counts the starts of earlier claims',
-    edit('src/kv/types/queue/claims.ts', '    dispatcher.reserveStart(timeMs)\n', ''),
+    edit('src/state/keys/types/queue/claims.ts', '    dispatcher.reserveStart(timeMs)\n', ''),
   ),
   bug(
     'queue-concurrency-per-claim',
     'the concurrency limit counts the leases of all workers',
-    edit('src/kv/types/queue/dispatcher.ts', ' - this.#index.sizeOf(Section.leased)', ''),
+    edit('src/state/keys/types/queue/dispatcher.ts', ' - this.#index.sizeOf(Section.leased)', ''),
   ),
   bug(
     'queue-group-limit-exceeded',
     'a group at its limit has no turn',
-    edit('src/kv/types/queue/dispatcher.ts', 'leases < (', 'leases <= ('),
+    edit('src/state/keys/types/queue/dispatcher.ts', 'leases < (', 'leases <= ('),
   ),
   bug(
     'queue-group-keeps-turn',
     'a claim moves its group to the back',
-    edit('src/kv/types/queue/dispatcher.ts', ' || addedLeases > 0', ''),
+    edit('src/state/keys/types/queue/dispatcher.ts', ' || addedLeases > 0', ''),
   ),
   bug(
     'queue-final-job-early',
     'a final job waits for the last job of its batch',
-    edit('src/kv/types/queue/queue.ts', 'removed >= total', 'removed >= total - 1'),
+    edit('src/state/keys/types/queue/queue.ts', 'removed >= total', 'removed >= total - 1'),
   ),
   bug(
     'retried-rename-fails',
     'the control group recognises the retry of a change of names',
-    edit('src/collections/catalog/change-receipts.ts', 'id === request', "id === ''"),
+    edit('src/state/tables/catalog/change-receipts.ts', 'id === request', "id === ''"),
   ),
   bug(
     'delete-counts-absent-rows',
     'a delete counts only the keys that have a row when it applies',
-    edit('src/server/collections/view-host/deletion-counts.ts', 'count = places.size', 'count = keys.length'),
+    edit('src/server/views/deletion-counts.ts', 'count = places.size', 'count = keys.length'),
   ),
   bug(
     'cron-tick-fires-twice',
     'a tick advances its schedule in the entry that adds its job',
-    edit('src/kv/types/queue/schedules.ts', '{ ...schedule, nextMs,', '{ ...schedule,'),
+    edit('src/state/keys/types/queue/schedules.ts', '{ ...schedule, nextMs,', '{ ...schedule,'),
   ),
 ]

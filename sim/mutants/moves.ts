@@ -7,7 +7,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     source: 'Jepsen Dgraph 1.1.1: a tablet that moves loses inserts',
     edits: [
       edit(
-        'src/kv/slots/scope.ts',
+        'src/state/keys/slots/scope.ts',
         "  return state === 'serving' || state === 'sending'\n",
         "  return state === 'serving' || state === 'sending' || state === 'frozen'\n",
       ),
@@ -18,7 +18,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     source: 'eRaft; MIT 6.824: duplicates after a shard has moved',
     edits: [
       edit(
-        'src/kv/record-keys.ts',
+        'src/state/keys/record-keys.ts',
         'const SESSION_PREFIXES = [SESSION_PREFIX, REPLY_PREFIX] as const',
         'const SESSION_PREFIXES: ByteString[] = []',
       ),
@@ -29,12 +29,12 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     source: 'Kvrocks #2723 and others: writes at the very end of a migration are lost',
     edits: [
       edit(
-        'src/server/moves/slot-mover.ts',
+        'src/server/placement/moves/slot-mover.ts',
         '    await this.#sendChanges(sender, changed)\n    return this.#takeOver(sender)\n',
         '    return this.#takeOver(sender)\n',
       ),
       edit(
-        'src/kv/slots/move-slots.ts',
+        'src/state/keys/slots/move-slots.ts',
         "  if (differing !== '') return ['differs', differing]\n",
         "  if (differing === 'never') return ['differs', differing]\n",
       ),
@@ -44,7 +44,11 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     name: 'source-removes-before-the-target-has-all',
     source: 'slot migration: deletion only after the target is durable',
     edits: [
-      edit('src/kv/slots/move-slots.ts', "{ ...range, state: 'frozen' }", "{ ...range, state: 'leaving' }"),
+      edit(
+        'src/state/keys/slots/move-slots.ts',
+        "{ ...range, state: 'frozen' }",
+        "{ ...range, state: 'leaving' }",
+      ),
     ],
   },
   {
@@ -53,7 +57,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     source: 'eRaft: moving shard 0 away deletes every later one',
     edits: [
       edit(
-        'src/kv/slots/import-records.ts',
+        'src/state/keys/slots/import-records.ts',
         'dataRangesOfSlots(first, last, limit, databases)',
         'dataRangesOfSlots(first, Math.min(last + 3_000, 16_383), limit, databases)',
       ),
@@ -76,7 +80,7 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
       'a move driver that was paused past the end of its move leaves the target expecting the slots indefinitely',
     edits: [
       edit(
-        'src/kv/slots/move-slots.ts',
+        'src/state/keys/slots/move-slots.ts',
         "  if (progress !== null) return progress.state === 'given up' ? Refusal.wrongState : 'ok'\n",
         "  if (progress !== null && progress.state !== 'given up') return 'ok'\n",
       ),
@@ -85,14 +89,14 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
   {
     name: 'forgotten-move-begins-again',
     source: 'MIT 6.824: a shard with a stale configuration number is accepted',
-    edits: [edit('src/kv/slots/move-slots.ts', 'if (move < floor || !isFree)', 'if (!isFree)')],
+    edits: [edit('src/state/keys/slots/move-slots.ts', 'if (move < floor || !isFree)', 'if (!isFree)')],
   },
   {
     name: 'move-given-up-after-the-take-over',
     source: 'slot migration: a move that is cancelled too late leaves two owners',
     edits: [
       edit(
-        'src/kv/slots/move-slots.ts',
+        'src/state/keys/slots/move-slots.ts',
         "  if (progress?.state === 'taken') return Refusal.wrongState\n",
         '',
       ),
@@ -102,6 +106,8 @@ export const MOVE_MUTANTS: readonly Mutant[] = [
     name: 'sessions-of-slots-that-left-are-kept',
     source:
       'MIT 6.824, garbage collection challenge: a group keeps the state of shards that it no longer owns',
-    edits: [edit('src/kv/slots/import-records.ts', ', ...companionRangesOfSlots(first, last, limit)]', ']')],
+    edits: [
+      edit('src/state/keys/slots/import-records.ts', ', ...companionRangesOfSlots(first, last, limit)]', ']'),
+    ],
   },
 ]

@@ -1,9 +1,9 @@
 /** Bugs in the outbox, and in the grouping of tenants' commits. */
 import { type DirectedTest, edit, type Mutant } from './mutant.ts'
 
-const BUCKET = 'src/kv/outbox/bucket-steps.ts'
-const QUEUE = 'src/kv/outbox/queue-steps.ts'
-const GATEWAY = 'src/server/collections/outbox'
+const BUCKET = 'src/state/keys/outbox/bucket-steps.ts'
+const QUEUE = 'src/state/keys/outbox/queue-steps.ts'
+const GATEWAY = 'src/server/tables/outbox'
 const COMMIT = 'src/server/collections/commits/atomic-commit.ts'
 
 const step = (title: string): DirectedTest => ({ file: `${GATEWAY}/outbox-relay.test.ts`, title })
@@ -52,7 +52,12 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
     "receiptOf(lane, command), '', '')",
   ],
   'sequence-reused': [step('a lane keeps working'), BUCKET, 'transaction.timeMs * SEQUENCES_PER_MS', '0'],
-  'left-behind-by-move': [scenario('survives a move'), 'src/kv/record-keys.ts', '[OUTBOX_PREFIX, ', '['],
+  'left-behind-by-move': [
+    scenario('survives a move'),
+    'src/state/keys/record-keys.ts',
+    '[OUTBOX_PREFIX, ',
+    '[',
+  ],
   'removed-before-delivery': [
     scenario('a stalled message is reported'),
     `${GATEWAY}/outbox-sweeper.ts`,
@@ -85,7 +90,7 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
   ],
   'group-unordered': [
     { file: 'src/server/collections/group-order.test.ts', title: 'a delayed write cannot undo' },
-    'src/kv/transactions/execute-atomic.ts',
+    'src/state/keys/transactions/execute-atomic.ts',
     'outer.scope === null',
     'true',
   ],

@@ -3,10 +3,10 @@ import { edit, type Mutant } from './mutant.ts'
 
 const DISK_WATCH = 'src/replica/health/disk-watch.ts'
 const GROUP = 'src/replica/group/group.ts'
-const BROADCAST = 'src/server/redis/pubsub/broadcast.ts'
+const BROADCAST = 'src/server/gateway/redis/pubsub/broadcast.ts'
 const SLOW_DISK = 'sim/regressions/cluster/slow-disk.test.ts'
 const HANDOVER = { file: SLOW_DISK, title: 'hands over all leadership' }
-const BROKEN_LINK = { file: 'src/server/redis/pubsub/pubsub.test.ts', title: 'bypass a broken link' }
+const BROKEN_LINK = { file: 'src/server/gateway/redis/pubsub/pubsub.test.ts', title: 'bypass a broken link' }
 
 const CASES = [
   {
@@ -44,7 +44,7 @@ const CASES = [
   {
     name: 'silent-holder-keeps-its-reads',
     source: 'A read on another node has no timeout, and the connection to a dead host stays open for seconds',
-    edits: [edit('src/server/collections/remote-reads.ts', 'shouldAbandon?.() === true', 'false')],
+    edits: [edit('src/server/tables/remote-reads.ts', 'shouldAbandon?.() === true', 'false')],
     test: { file: 'sim/regressions/cluster/silent-replica.test.ts', title: 'a gateway without replicas' },
   },
   {

@@ -1,7 +1,7 @@
 /** Bugs that admit a peer without a secret, or that lock a member out. */
 import { edit, type Mutant } from './mutant.ts'
 
-const ACCESS = 'src/server/access/peer-access.ts'
+const ACCESS = 'src/server/control/access/peer-access.ts'
 const HANDSHAKE = 'src/replica/transport/peer-handshake.ts'
 
 const CASES = [

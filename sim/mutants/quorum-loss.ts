@@ -1,7 +1,7 @@
 /** Bugs in the recovery from quorum loss, with the tests that detect them. */
 import { edit, type Mutant } from './mutant.ts'
 
-const PLANS = 'src/server/quorum-loss/plan-recovery.test.ts'
+const PLANS = 'src/server/placement/quorum-loss/plan-quorum-recovery.test.ts'
 const SCHEMAS = 'sim/quorum-loss/schema-loss.test.ts'
 const SCENARIOS = 'sim/quorum-loss/loss-scenarios.test.ts'
 
@@ -10,7 +10,13 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     name: 'survivor-chosen-by-id',
     source: 'the group continues from a replica that lacks entries of another live one',
     isDirectedOnly: true,
-    edits: [edit('src/server/quorum-loss/choose-survivor.ts', '        compareLogs(right, left) ||\n', '')],
+    edits: [
+      edit(
+        'src/server/placement/quorum-loss/choose-survivor.ts',
+        '        compareLogs(right, left) ||\n',
+        '',
+      ),
+    ],
   },
   {
     name: 'survivor-lacks-a-commit',
@@ -18,7 +24,7 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/server/quorum-loss/choose-survivor.ts',
+        'src/server/placement/quorum-loss/choose-survivor.ts',
         'replicas.every(({ commit }) => holds(candidate, commit))',
         'candidate === newest',
       ),
@@ -30,7 +36,7 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/server/quorum-loss/plan-recovery.ts',
+        'src/server/placement/quorum-loss/plan-quorum-recovery.ts',
         'if (!lostNodes.includes(nodeId) && !hasAnswered)',
         'if (false)',
       ),
@@ -40,13 +46,17 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     name: 'fence-misses-unknown-nodes',
     source: 'a node that only the lost control group has admitted is not fenced',
     isDirectedOnly: true,
-    edits: [edit('src/server/quorum-loss/plan-recovery.ts', '(isControlLost ? ID_GAP : 0)', '0')],
+    edits: [
+      edit('src/server/placement/quorum-loss/plan-quorum-recovery.ts', '(isControlLost ? ID_GAP : 0)', '0'),
+    ],
   },
   {
     name: 'survivor-moves-away',
     source: 'the source of a replica move deletes the only copy of the group',
     isDirectedOnly: true,
-    edits: [edit('src/cluster/quorum-recovery.ts', 'next = keepSurvivor(next, group, replica)', 'continue')],
+    edits: [
+      edit('src/state/cluster/quorum-recovery.ts', 'next = keepSurvivor(next, group, replica)', 'continue'),
+    ],
   },
   {
     name: 'fenced-hello-accepted',
@@ -66,7 +76,7 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/server/quorum-loss/fence-keeper.ts',
+        'src/server/placement/quorum-loss/fence-keeper.ts',
         'this.#stored = stored ?? NO_FENCE',
         'this.#stored = NO_FENCE',
       ),
@@ -90,7 +100,7 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/server/quorum-loss/recovery-agent.ts',
+        'src/server/placement/quorum-loss/quorum-recovery-agent.ts',
         'fence.attempt <= node.fence.current.attempt',
         'fence.attempt < node.fence.current.attempt',
       ),
@@ -100,27 +110,39 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     name: 'recovered-group-reuses-revisions',
     source: 'a check with the revision of a lost write succeeds',
     isDirectedOnly: true,
-    edits: [edit('src/kv/slots/recover-group.ts', 'if (revision > lastRevision)', 'if (false)')],
+    edits: [edit('src/state/keys/slots/recover-group.ts', 'if (revision > lastRevision)', 'if (false)')],
   },
   {
     name: 'recovered-catalog-reuses-ids',
     source: 'a new table inherits the rows of one whose creation was lost',
     isDirectedOnly: true,
     edits: [
-      edit('src/server/quorum-loss/recovery-coordinator.ts', "[command, { kind: 'skipIds' }]", '[command]'),
+      edit(
+        'src/server/placement/quorum-loss/quorum-recovery-coordinator.ts',
+        "[command, { kind: 'skipIds' }]",
+        '[command]',
+      ),
     ],
   },
   {
     name: 'recovered-source-keeps-moved-slots',
     source: 'two groups serve the same slots',
     isDirectedOnly: true,
-    edits: [edit('src/kv/slots/recover-group.ts', "if (disowned.length === 0) return 'ok'", "return 'ok'")],
+    edits: [
+      edit('src/state/keys/slots/recover-group.ts', "if (disowned.length === 0) return 'ok'", "return 'ok'"),
+    ],
   },
   {
     name: 'recovered-target-keeps-its-epoch',
     source: 'the target takes over without the records that it has lost',
     isDirectedOnly: true,
-    edits: [edit('src/kv/slots/recover-group.ts', 'if (progress) writeProgress', 'if (false) writeProgress')],
+    edits: [
+      edit(
+        'src/state/keys/slots/recover-group.ts',
+        'if (progress) writeProgress',
+        'if (false) writeProgress',
+      ),
+    ],
   },
   {
     name: 'restore-job-outlives-a-recovery',
@@ -128,7 +150,7 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/server/quorum-loss/recovery-coordinator.ts',
+        'src/server/placement/quorum-loss/quorum-recovery-coordinator.ts',
         'await cancelTableCopies(this.#node, this.#tables)',
         '[]',
       ),
@@ -139,7 +161,11 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     source: 'a table loses the values of a dropped field, and keeps a constraint that its rows violate',
     isDirectedOnly: true,
     edits: [
-      edit('src/server/quorum-loss/table-conflicts.ts', '(mark) => !hasReached(shard, mark)', '() => false'),
+      edit(
+        'src/server/placement/quorum-loss/table-conflicts.ts',
+        '(mark) => !hasReached(shard, mark)',
+        '() => false',
+      ),
     ],
   },
   {
@@ -147,7 +173,11 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     source: 'a table loses the values of a dropped field whose copies in another table are lost',
     isDirectedOnly: true,
     edits: [
-      edit('src/server/quorum-loss/table-conflicts.ts', 'shard.completeUntilMs < mark.timeMs', 'false'),
+      edit(
+        'src/server/placement/quorum-loss/table-conflicts.ts',
+        'shard.completeUntilMs < mark.timeMs',
+        'false',
+      ),
     ],
   },
   {
@@ -156,7 +186,7 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     isDirectedOnly: true,
     edits: [
       edit(
-        'src/server/quorum-loss/table-conflicts.ts',
+        'src/server/placement/quorum-loss/table-conflicts.ts',
         '...(await findUnmarkedChanges(table, shard, catalogMs))',
         '...[]',
       ),
@@ -166,14 +196,20 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     name: 'recovery-ignores-newer-rows',
     source: 'a table serves rows under a definition that they have outlived',
     isDirectedOnly: true,
-    edits: [edit('src/server/quorum-loss/table-conflicts.ts', 'return isNewer ?', 'return false ?')],
+    edits: [
+      edit('src/server/placement/quorum-loss/table-conflicts.ts', 'return isNewer ?', 'return false ?'),
+    ],
   },
   {
     name: 'recovery-without-padding',
     source: 'a replica with a corrupt log never votes again in an idle group',
     isDirectedOnly: true,
     edits: [
-      edit('src/server/quorum-loss/recovery-coordinator.ts', 'Math.min(goal - last.index, PADDING_MAX)', '0'),
+      edit(
+        'src/server/placement/quorum-loss/quorum-recovery-coordinator.ts',
+        'Math.min(goal - last.index, PADDING_MAX)',
+        '0',
+      ),
     ],
   },
   {
@@ -181,7 +217,11 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     source: 'backups and the archive continue across two pasts of a group',
     isDirectedOnly: true,
     edits: [
-      edit('src/server/backup/backup-history-owner.ts', 'if (recovery > recordedRecovery) {', 'if (false) {'),
+      edit(
+        'src/server/backup/service/backup-history-owner.ts',
+        'if (recovery > recordedRecovery) {',
+        'if (false) {',
+      ),
     ],
   },
   {
@@ -189,7 +229,11 @@ export const QUORUM_LOSS_MUTANTS: readonly Mutant[] = [
     source: 'a running backup stores the recovered state in the former history',
     isDirectedOnly: true,
     edits: [
-      edit('src/server/backup/backup-history-owner.ts', 'if (this.hasRecoveredSince(claim))', 'if (false)'),
+      edit(
+        'src/server/backup/service/backup-history-owner.ts',
+        'if (this.hasRecoveredSince(claim))',
+        'if (false)',
+      ),
     ],
   },
 ]
@@ -223,7 +267,7 @@ export const QUORUM_LOSS_TESTS = {
     title: 'a source that missed the handover of its slots gives them up',
   },
   'recovered-target-keeps-its-epoch': {
-    file: 'src/kv/slots/moves.test.ts',
+    file: 'src/state/keys/slots/moves.test.ts',
     title: 'takes over no slots until the source has compared them again',
   },
   'restore-job-outlives-a-recovery': { file: SCENARIOS, title: 'a restore job whose rows a survivor lacks' },
@@ -249,7 +293,7 @@ export const QUORUM_LOSS_TESTS = {
     title: 'a survivor that has everything still begins a new backup history',
   },
   'claim-outlives-a-recovery': {
-    file: 'src/server/backup/backup-history-owner.test.ts',
+    file: 'src/server/backup/service/backup-history-owner.test.ts',
     title: 'a recovery from quorum loss voids a claim',
   },
 } as const

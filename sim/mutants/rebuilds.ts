@@ -1,8 +1,8 @@
 /** Bugs in rebuilds and migrations. */
 import { edit, type Mutant } from './mutant.ts'
 
-const GUARDS = 'src/collections/shard/guarded-write.ts'
-const CATALOG = 'src/collections/catalog/change-rebuilds.ts'
+const GUARDS = 'src/state/tables/shard/guarded-write.ts'
+const CATALOG = 'src/state/tables/catalog/change-rebuilds.ts'
 const OPERATIONS = 'src/api/operations/schema/rebuild-operations.ts'
 const FROZEN = 'isAppending && fence.level >= FenceLevel.frozen'
 
@@ -39,7 +39,7 @@ export const REBUILD_MUTANTS: readonly Mutant[] = [
     "one === ''",
   ]),
   bug('receipts-forgotten', 'a retried write finds its receipt in the replaced collection', [
-    'src/server/collections/commits/former-targets.ts',
+    'src/server/tables/commits/former-targets.ts',
     'collections.map(fence)',
     'collections.filter((one) => !one.temporary).map(fence)',
   ]),

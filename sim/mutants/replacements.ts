@@ -1,9 +1,9 @@
 /** Bugs in restores that replace a live collection, and in the load of a restored one. */
 import { edit, type Mutant } from './mutant.ts'
 
-const WORKER = 'src/server/collections/snapshots/replace-collection.ts'
-const MACHINE = 'src/collections/snapshot/change-replacements.ts'
-const RESTORES = 'src/collections/snapshot/change-restores.ts'
+const WORKER = 'src/server/backup/snapshots/replace-collection.ts'
+const MACHINE = 'src/state/tables/snapshot/change-replacements.ts'
+const RESTORES = 'src/state/tables/snapshot/change-restores.ts'
 const SEAL = 'await askShards(ShardStep.freeze,'
 
 /** Each bug has a part of the title of its test, which states the rule that it breaks. */
@@ -48,7 +48,7 @@ const BUGS: Readonly<Record<string, readonly [string, ...Parameters<typeof edit>
   ],
   'release-ignored': [
     'loads a restored table on use, unless it was released',
-    'src/collections/catalog/change-partitions.ts',
+    'src/state/tables/catalog/change-partitions.ts',
     'loadsOnUse: _loadsOnUse, ',
     '',
   ],

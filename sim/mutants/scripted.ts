@@ -2,9 +2,9 @@
 import { edit, type Mutant } from './mutant.ts'
 
 const LIBRARY = 'src/library/transactions'
-const CLAIMS = 'src/collections/shard/claims.ts'
-const SNAPSHOTS = 'src/server/collections/read-snapshots.ts'
-const VIEW = 'src/server/collections/view-host'
+const CLAIMS = 'src/state/tables/shard/claims.ts'
+const SNAPSHOTS = 'src/server/tables/read-snapshots.ts'
+const VIEW = 'src/server/views'
 
 export function bug(name: string, source: string, ...change: Parameters<typeof edit>): Mutant {
   return { name, source, edits: [edit(...change)], isDirectedOnly: true }
@@ -21,28 +21,28 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
   bug(
     'preload-ignores-changed-records',
     'an import that changes an applied record restarts the preload',
-    'src/server/collections/warmth/preload-checks.ts',
+    'src/server/tables/warmth/preload-checks.ts',
     'value !== null && sequence >= next && !buffered.has(sequence)',
     'true',
   ),
   bug(
     'preload-ignores-outdated-page',
     'an import during the load may precede a stored record',
-    'src/server/collections/warmth/preload-checks.ts',
+    'src/server/tables/warmth/preload-checks.ts',
     'sequence <= last &&',
     'false &&',
   ),
   bug(
     'handover-drops-early-writes',
     'the target replica may be ahead of the source replica',
-    'src/server/collections/warmth/view-handover.ts',
+    'src/server/tables/warmth/view-handover.ts',
     'this.#end(this.#writes)',
     'this.#end([])',
   ),
   bug(
     'move-ignores-cold-views',
     'a slot move waits for a warm view',
-    'src/server/moves/move-service.ts',
+    'src/server/placement/moves/move-service.ts',
     "verdict === 'warm' ||",
     'true ||',
   ),
@@ -70,7 +70,7 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
   bug(
     'claim-bypassed-early',
     'a write waits for a long claim',
-    'src/collections/shard/guarded-write.ts',
+    'src/state/tables/shard/guarded-write.ts',
     'guards.waitedMs ?? claimMs',
     'claimMs',
   ),

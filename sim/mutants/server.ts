@@ -9,12 +9,12 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
     source: 'node-id reuse after a wipe: openraft FAQ, cockroach#756',
     edits: [
       edit(
-        'src/server/node.ts',
+        'src/server/node/node.ts',
         '  if (identity.replicaId !== null) await refuseLostLog(world.disk, identity)\n',
         '',
       ),
       edit(
-        'src/server/node-parts.ts',
+        'src/server/node/node-parts.ts',
         'if (initial === null && !host.groups.has(CONTROL_GROUP)) throw lostLog(this.#node.identity)',
         'if (initial === null && this.isStopping) throw lostLog(this.#node.identity)',
       ),
@@ -36,7 +36,7 @@ export const SERVER_MUTANTS: readonly Mutant[] = [
     extra: 'wipes',
     edits: [
       edit(
-        'src/server/discovery/discover-cluster.ts',
+        'src/server/placement/discovery/discover-cluster.ts',
         'members.length === 0 && formerPeerWaitMs === 0',
         'members.length === 0',
       ),

@@ -1,14 +1,14 @@
 /** One bug for each guard of transactions and constraints, and the bugs that the model test of rows must find. */
 import { edit, type Mutant } from './mutant.ts'
 
-const SERVICE = 'src/server/collections/service'
-const DRAFT = 'src/collections/executor/draft.ts'
-const READ_SET = 'src/collections/executor/read-set.ts'
-const EXECUTE = 'src/collections/executor/execute.ts'
+const SERVICE = 'src/server/tables/service'
+const DRAFT = 'src/state/tables/executor/draft.ts'
+const READ_SET = 'src/state/tables/executor/read-set.ts'
+const EXECUTE = 'src/state/tables/executor/execute.ts'
 const COMMIT = 'src/server/collections/commits/atomic-commit.ts'
 const READ_GUARDS = 'src/server/collections/commits/read-guards.ts'
 const GROUPS = 'src/library/transactions/transaction-groups.ts'
-const GUARDS = 'src/collections/shard/guarded-write.ts'
+const GUARDS = 'src/state/tables/shard/guarded-write.ts'
 
 /** The prefix of the name selects the simulation. */
 function bug(
@@ -30,7 +30,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-aggregate-unchecked',
     'a commit compares the result of an aggregate',
-    'src/collections/executor/digest.ts',
+    'src/state/tables/executor/digest.ts',
     'text += toWideJson(groups)',
     'void groups',
   ),
@@ -204,14 +204,14 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-unique-unprobed',
     'a write looks its unique values up in the stored rows',
-    'src/collections/executor/unique-rows.ts',
+    'src/state/tables/executor/unique-rows.ts',
     '(yield* storedRivals(draft, rows, rule)).concat(rows)',
     '(yield* storedRivals(draft, rows, rule), rows)',
   ),
   bug(
     'transactions-unique-unwatched',
     'a write conflicts with a concurrent row that has one of its unique values',
-    'src/collections/executor/unique-rows.ts',
+    'src/state/tables/executor/unique-rows.ts',
     'watch(draft, rows, rule)',
     '',
   ),
@@ -232,7 +232,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-predicate-unchecked',
     'a range conflicts with a new row inside it',
-    'src/collections/shard/predicates.ts',
+    'src/state/tables/shard/predicates.ts',
     'of reads.predicates)',
     'of [])',
   ),
@@ -267,14 +267,14 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-snapshot-taken-late',
     'a snapshot captures a view before its next write',
-    'src/server/collections/view-host/view-host.ts',
+    'src/server/views/view-host.ts',
     'this.pins.capture(shard, view)',
     '',
   ),
   bug(
     'transactions-snapshot-uses-current-keys',
     'a snapshot does not use the current positions of primary keys',
-    'src/collections/view/shard-read.ts',
+    'src/state/tables/view/shard-read.ts',
     'pinned === undefined ? sources.placesOf(keys) : null',
     'sources.placesOf(keys)',
   ),
@@ -284,12 +284,12 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     extra: 'library',
     edits: [
       edit(
-        'src/server/collections/statements/shard-attempt.ts',
+        'src/server/tables/statements/shard-attempt.ts',
         'newestVersion(call, collection), number',
         'collection, number',
       ),
       edit(
-        'src/server/collections/statements/shard-attempt.ts',
+        'src/server/tables/statements/shard-attempt.ts',
         'sequence !== null && !this.isConfirmed',
         'false',
       ),
@@ -298,14 +298,14 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'rows-generated-id-overwrites',
     'a generated ID never names an existing row',
-    'src/server/collections/statements/auto-ids.ts',
+    'src/server/tables/statements/auto-ids.ts',
     'attempt.givenKeys.push(...rangesOf(keys))',
     'return',
   ),
   bug(
     'rows-id-wraps',
     'an integer beyond 64 bits equals no Int64',
-    'src/collections/filter/compile-comparison.ts',
+    'src/state/tables/filter/compile-comparison.ts',
     ' && fitsInt64(BigInt(value))',
     '',
   ),

@@ -29,7 +29,7 @@ const BUGS: readonly Mutant[] = [
     source: 'an unreachable member may still run the previous release',
     edits: [
       edit(
-        'src/server/upgrade/upgrade-status.ts',
+        'src/server/control/upgrade/upgrade-status.ts',
         'supported === null ? clusterVersion :',
         'supported === null ? Number.POSITIVE_INFINITY :',
       ),
@@ -49,7 +49,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'value-limit-of-replica',
     source: 'Holdfast: each replica applied writes under its own max-value-size',
-    edits: [edit('src/kv/machine.ts', ': valueLimitOf(command)', ': limits.maxValueBytes')],
+    edits: [edit('src/state/keys/machine.ts', ': valueLimitOf(command)', ': limits.maxValueBytes')],
   },
 ]
 
@@ -59,14 +59,18 @@ export const UPGRADE_MUTANTS: readonly Mutant[] = [
     name: 'v1-value-limit-forgotten',
     source: 'Holdfast: a restart with another max-value-size changed the replay',
     edits: [
-      edit('src/server/upgrade/v1-value-limit.ts', 'known ?? options.maxValueBytes', 'options.maxValueBytes'),
+      edit(
+        'src/server/node/startup/v1-value-limit.ts',
+        'known ?? options.maxValueBytes',
+        'options.maxValueBytes',
+      ),
     ],
     isDirectedOnly: true,
   },
   {
     name: 'old-version-rises-beside-older-release',
     source: 'a member that serves below the minimum version prevents the rise',
-    edits: [edit('src/server/upgrade/upgrade-status.ts', 'members.some(servesOldVersions)', 'false')],
+    edits: [edit('src/server/control/upgrade/upgrade-status.ts', 'members.some(servesOldVersions)', 'false')],
     isDirectedOnly: true,
   },
 ]

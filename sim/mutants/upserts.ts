@@ -1,13 +1,13 @@
 /** Bugs in upserts by a unique field, which the `upserts` simulation must find. */
 import { edit, type Mutant } from './mutant.ts'
 
-const PLANNER = 'src/server/collections/statements/upsert-by.ts'
+const PLANNER = 'src/server/tables/statements/upsert-by.ts'
 
 export const UPSERT_MUTANTS: readonly Mutant[] = [
   {
     name: 'upserts-values-unwatched',
     source: 'an upsert conflicts with a concurrent insert of its unique values',
-    edits: [edit('src/collections/executor/unique-rows.ts', '  watch(draft, rows, rule)\n', '')],
+    edits: [edit('src/state/tables/executor/unique-rows.ts', '  watch(draft, rows, rule)\n', '')],
   },
   {
     name: 'upserts-default-overwrites',
@@ -18,7 +18,7 @@ export const UPSERT_MUTANTS: readonly Mutant[] = [
     name: 'upserts-increment-of-given-row',
     source: "an upsert's increment adds to the stored row, not to the given one",
     edits: [
-      edit('src/collections/executor/upsert-by.ts', 'changesTo(table, match,', 'changesTo(table, given,'),
+      edit('src/state/tables/executor/upsert-by.ts', 'changesTo(table, match,', 'changesTo(table, given,'),
     ],
   },
   {

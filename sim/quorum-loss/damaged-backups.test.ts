@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { renderPlan } from '../../src/cli/cluster/render-quorum-recovery.ts'
-import { NO_SCHEDULE } from '../../src/server/backup/backup-options.ts'
-import { listBackups } from '../../src/storage/backup/backup-objects.ts'
-import { recordFindings } from '../../src/storage/backup/proof-record.ts'
+import { listBackups } from '../../src/server/backup/format/backup-objects.ts'
+import { recordFindings } from '../../src/server/backup/format/proof-record.ts'
+import { NO_SCHEDULE } from '../../src/server/backup/service/backup-options.ts'
 import { checkWrites, findWritesAtRisk } from './loss-checks.ts'
 import { startLoss } from './loss-scenario.ts'
 

@@ -6,8 +6,8 @@
  */
 import assert from 'node:assert/strict'
 import { SLOT_COUNT } from '../../src/base/ids.ts'
-import { BALANCE_DEFAULTS } from '../../src/server/balance/balance-options.ts'
-import type { RecoverySummary } from '../../src/server/quorum-loss/recovery-summary.ts'
+import { BALANCE_DEFAULTS } from '../../src/server/placement/balance/balance-options.ts'
+import type { RecoverySummary } from '../../src/server/placement/quorum-loss/quorum-recovery-summary.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { describeNode } from '../seeds/describe-node.ts'
 import type { ModelSnapshot } from '../workloads/snapshot-user.ts'

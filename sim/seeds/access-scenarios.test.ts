@@ -1,8 +1,8 @@
 /** Tests user revocation on complete simulated nodes, under faults that outlast a lease, which random seeds seldom produce. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Access, Login } from '../../src/auth/access.ts'
-import type { AccessEdit } from '../../src/auth/edits.ts'
+import type { Access, Login } from '../../src/state/auth/access.ts'
+import type { AccessEdit } from '../../src/state/auth/edits.ts'
 import { startScenario } from '../cluster/scenario.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { AccessClients } from '../workloads/access-clients.ts'

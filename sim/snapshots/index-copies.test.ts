@@ -5,13 +5,10 @@ import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
 import { slotOfShard } from '../../src/base/buckets.ts'
 import { sleep } from '../../src/env/clock.ts'
-import { IndexCopies } from '../../src/server/collections/index-copies/index-copies.ts'
-import { IndexDirectory } from '../../src/server/collections/index-copies/index-directory.ts'
-import {
-  formatIndexFile,
-  hexOfShard,
-} from '../../src/server/collections/view-host/vector-indexes/index-file-name.ts'
-import { isWarm } from '../../src/server/collections/warmth/warmth.ts'
+import { isWarm } from '../../src/server/common/warmth.ts'
+import { IndexCopies } from '../../src/server/tables/index-copies/index-copies.ts'
+import { IndexDirectory } from '../../src/server/tables/index-copies/index-directory.ts'
+import { formatIndexFile, hexOfShard } from '../../src/server/views/vector-indexes/index-file-name.ts'
 import type { SimClusterOptions } from '../cluster/sim-cluster.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { deleteRequest, indexRequest } from '../workloads/rows/row-messages.ts'

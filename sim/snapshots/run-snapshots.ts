@@ -7,7 +7,7 @@
  */
 import assert from 'node:assert/strict'
 import { sleep } from '../../src/env/clock.ts'
-import { slotOf } from '../../src/kv/slot.ts'
+import { slotOf } from '../../src/state/keys/slot.ts'
 import type { RedisClient } from '../cluster/redis-client.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { ofCollection, writeRequest } from '../workloads/rows/row-messages.ts'

@@ -4,10 +4,10 @@
  * every change that was acknowledged before its process started.
  */
 import assert from 'node:assert/strict'
-import type { Access, Login, Origin, Principal } from '../../src/auth/access.ts'
 import { StorageError, storageError } from '../../src/base/errors/errors.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
-import { accessLeaseMs } from '../../src/server/wiring/wire-access.ts'
+import { accessLeaseMs } from '../../src/server/node/wiring/wire-access.ts'
+import type { Access, Login, Origin, Principal } from '../../src/state/auth/access.ts'
 import { AccessOracle, CHANGE_KINDS, editsOf } from '../checkers/access-oracle.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'

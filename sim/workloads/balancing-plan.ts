@@ -1,5 +1,5 @@
 /** Automatic balancing in a random seed. The dead-node timeout is so short that ordinary faults move replicas away and back. */
-import type { BalanceOptions } from '../../src/server/balance/balance-options.ts'
+import type { BalanceOptions } from '../../src/server/placement/balance/balance-options.ts'
 import type { SimRandom } from '../world/random.ts'
 
 export type BalancingPlan = {

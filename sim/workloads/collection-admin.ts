@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
-import { shardId } from '../../src/collections/shard/shard-records.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
+import { shardId } from '../../src/state/tables/shard/shard-records.ts'
 import type { MilvusClient } from '../cluster/milvus-client.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'

@@ -3,8 +3,8 @@
  * and records its requests and replies (row-history.ts). All reads are strong.
  */
 import assert from 'node:assert/strict'
-import { spreadRows } from '../../src/collections/spread.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
+import { spreadRows } from '../../src/state/tables/spread.ts'
 import type { MilvusAnswer, MilvusClient } from '../cluster/milvus-client.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import type { SimRandom } from '../world/random.ts'

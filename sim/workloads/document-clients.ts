@@ -5,13 +5,13 @@
  * Some seeds create the collection without a hash tag, so that slot moves separate its rows from the keys.
  */
 import assert from 'node:assert/strict'
-import { ConsistencyLevel } from '../../src/collections/request/read-plans.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
 import { randomHex } from '../../src/env/random.ts'
-import type { Reply } from '../../src/kv/reply.ts'
-import { ABSENT_REVISION } from '../../src/kv/transactions/atomic-outcome.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { MemberResult } from '../../src/server/collections/commits/member-results.ts'
+import type { MemberResult } from '../../src/server/tables/commits/member-results.ts'
+import type { Reply } from '../../src/state/keys/reply.ts'
+import { ABSENT_REVISION } from '../../src/state/keys/transactions/atomic-outcome.ts'
+import { ConsistencyLevel } from '../../src/state/tables/request/read-plans.ts'
 import {
   DOCUMENTS,
   DocumentOracle,

@@ -1,11 +1,11 @@
 /** The atomic commits of the document workload (checkers/document-oracle.ts). */
 
-import type { Reply } from '../../src/kv/reply.ts'
 import { decodeRows, type WriteRequest } from '../../src/milvus/rows-decoder.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
-import type { RowRequest } from '../../src/server/collections/commits/resolve-statements.ts'
-import { deleteRows } from '../../src/server/collections/statements/delete-rows.ts'
-import { upsertRows } from '../../src/server/collections/statements/write-rows.ts'
+import type { RowRequest } from '../../src/server/tables/commits/resolve-statements.ts'
+import { deleteRows } from '../../src/server/tables/statements/delete-rows.ts'
+import { upsertRows } from '../../src/server/tables/statements/write-rows.ts'
+import type { Reply } from '../../src/state/keys/reply.ts'
 import {
   DOCUMENTS,
   IDS_PER_DOCUMENT,

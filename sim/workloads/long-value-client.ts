@@ -4,10 +4,10 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { DataType, VALUE_BYTES_MAX } from '../../src/collections/schema.ts'
 import { sleep } from '../../src/env/clock.ts'
 import { encodeField } from '../../src/milvus/field-codec.ts'
 import type { FieldDataMessage } from '../../src/milvus/messages.ts'
+import { DataType, VALUE_BYTES_MAX } from '../../src/state/tables/schema.ts'
 import { makeField } from '../../test/support/collections/arbitrary-rows.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { AdminWorld } from './collection-admin.ts'

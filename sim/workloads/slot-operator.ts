@@ -4,7 +4,7 @@
  */
 import { SLOT_COUNT } from '../../src/base/ids.ts'
 import type { Clock } from '../../src/env/clock.ts'
-import { slotOf } from '../../src/kv/slot.ts'
+import { slotOf } from '../../src/state/keys/slot.ts'
 import { type ClientReply, RedisClient } from '../cluster/redis-client.ts'
 import type { SimRandom } from '../world/random.ts'
 import type { KeyClientWorld } from './keys/key-client.ts'

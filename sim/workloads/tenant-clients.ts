@@ -7,11 +7,11 @@
  */
 
 import assert from 'node:assert/strict'
-import type { AccessEdit } from '../../src/auth/edits.ts'
-import { type AccessState, findNamed } from '../../src/auth/model.ts'
 import { StorageError } from '../../src/base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../src/base/feature-versions.ts'
 import { type Clock, sleep } from '../../src/env/clock.ts'
+import type { AccessEdit } from '../../src/state/auth/edits.ts'
+import { type AccessState, findNamed } from '../../src/state/auth/model.ts'
 import { isBug } from '../checkers/broken-assertions.ts'
 import { DENIED, type MilvusAnswer, MilvusClient } from '../cluster/milvus-client.ts'
 import type { SimCluster } from '../cluster/sim-cluster.ts'

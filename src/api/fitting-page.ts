@@ -1,7 +1,7 @@
 /** Reads pages of rows whose sizes are not known in advance. */
 
-import { RequestError } from '../collections/request/request-error.ts'
-import { isResultSizeError } from '../collections/view/result-size.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { isResultSizeError } from '../state/tables/view/result-size.ts'
 import { HoldfastError } from './holdfast-error.ts'
 
 /** Calls `read` with `limit`, and again with smaller limits while the result is too large to return or to decode. */

@@ -1,6 +1,6 @@
 /** Search hits as parallel arrays, which cross threads and sockets faster than an object per hit. */
 
-import { setMember } from '../collections/values/stored-values.ts'
+import { setMember } from '../state/tables/values/stored-values.ts'
 import type { Hit, Id, Row } from './api.ts'
 import { type ResultRows, unpackRows } from './packed-rows.ts'
 

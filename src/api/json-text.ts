@@ -1,7 +1,7 @@
 /** Serializes an application's value as JSON, and rejects values that JSON cannot represent. */
 import { isTypedArray } from 'node:util/types'
-import { stringifyJson } from '../collections/values/deep-json.ts'
-import { toExactItem } from '../collections/values/exact-json.ts'
+import { stringifyJson } from '../state/tables/values/deep-json.ts'
+import { toExactItem } from '../state/tables/values/exact-json.ts'
 import { invalidArgument, isPlainObject } from './arguments.ts'
 
 /** `what` names the value in the error. */

@@ -4,12 +4,12 @@
  */
 
 import assert from 'node:assert/strict'
-import type { Rows } from '../collections/column.ts'
-import type { OutputFields } from '../collections/request/output-fields.ts'
-import { decodeRows, EncodedRows, encodeRows, rowsBytes } from '../collections/rows-codec.ts'
-import type { DataType, Schema } from '../collections/schema.ts'
-import { blockBytes, type RowBlock, toRows } from '../collections/values/row-block.ts'
-import { objectsFromRows } from '../collections/values/stored-values.ts'
+import type { Rows } from '../state/tables/column.ts'
+import type { OutputFields } from '../state/tables/request/output-fields.ts'
+import { decodeRows, EncodedRows, encodeRows, rowsBytes } from '../state/tables/rows-codec.ts'
+import type { DataType, Schema } from '../state/tables/schema.ts'
+import { blockBytes, type RowBlock, toRows } from '../state/tables/values/row-block.ts'
+import { objectsFromRows } from '../state/tables/values/stored-values.ts'
 import type { Row } from './api.ts'
 
 /** A smaller result costs less as objects than with a description of its fields. */

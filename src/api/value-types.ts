@@ -1,5 +1,5 @@
 /** The public types of values and options, which the typed collections and the atomic commits share with api.ts. */
-import type { AnalyzerName } from '../collections/text/analyzer-names.ts'
+import type { AnalyzerName } from '../state/tables/text/analyzer-names.ts'
 
 /** Strings are stored as UTF-8, numbers as decimal text. */
 export type Argument = string | number | bigint | Uint8Array

@@ -7,12 +7,12 @@
 
 /**
  * The cluster version selects the replicated commands and their results. A group's state machine version follows it.
- * feature-versions.ts lists what each version adds, and server/upgrade/command-versions.ts the commands that require it.
+ * feature-versions.ts lists what each version adds, and state/machines/command-versions.ts the commands that require it.
  */
 export const CLUSTER_VERSION_MAX = 12
 /**
  * The oldest cluster version at which a node serves: the newest version of the previous release. A node applies the entries of
- * every earlier version, and raises such data to this one at startup (server/upgrade/startup-upgrade.ts).
+ * every earlier version, and raises such data to this one at startup (server/node/startup/startup-upgrade.ts).
  */
 export const CLUSTER_VERSION_MIN = 11
 /** The only release from which a cluster can be upgraded node by node. */

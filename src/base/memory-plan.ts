@@ -32,7 +32,7 @@ type Activity = keyof typeof RESERVE_FACTORS
 
 /** Caches and index builds yield to a call that needs up to this much, so that a full node still answers it. */
 export const MODERATE_BYTES_MAX: number = 1.25 * RESERVE_BYTES_MAX
-/** With this much working memory, the fixed limits of a command are stricter than a memory limit (kv/command-limits.ts). */
+/** With this much working memory, the fixed limits of a command are stricter than a memory limit (state/keys/command-limits.ts). */
 export const AMPLE_BYTES: number = 10 * RESERVE_BYTES_MAX
 /** A key read that is offered this much need not fetch in steps, because even a batch of the largest values fits. */
 export const AMPLE_OFFER_BYTES: number = 8 * RESERVE_BYTES_MAX

@@ -1,14 +1,14 @@
 /** Calls the operations of `connect()` on the node that the connection flags name. It does not retry or fail over. */
-import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { CallNode } from '../../api/operations/table.ts'
-import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
-import type { RespReply } from '../../client/resp-parser.ts'
-import { openSocket } from '../../client/tls-socket.ts'
-import { callWords, decodeOutcome, encodeCall } from '../../library/remote/call-frames.ts'
-import { explainOtherRelease, isOtherVersion } from '../../library/remote/other-release.ts'
-import { authCommandOf, type NodeTarget, noAnswer, refusal } from '../ask-node.ts'
+import { HoldfastError } from '../api/holdfast-error.ts'
+import type { CallNode } from '../api/operations/table.ts'
+import { type ByteString, bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
+import { storageError } from '../base/errors/errors.ts'
+import { ReplyError, RespConnection } from '../client/resp-connection.ts'
+import type { RespReply } from '../client/resp-parser.ts'
+import { openSocket } from '../client/tls-socket.ts'
+import { callWords, decodeOutcome, encodeCall } from '../library/remote/call-frames.ts'
+import { explainOtherRelease, isOtherVersion } from '../library/remote/other-release.ts'
+import { authCommandOf, type NodeTarget, noAnswer, refusal } from './ask-node.ts'
 
 export type CliSession = {
   readonly call: CallNode

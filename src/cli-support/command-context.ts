@@ -12,7 +12,7 @@ export type CommandContext = {
   readonly isTerminal?: boolean
   /** Prompts on standard error, and resolves with the answer. Absent unless standard input is a terminal. */
   readonly ask?: (question: string) => Promise<string>
-  /** Only a drill's nodes have it (drill/faulty-node-worker.ts). The `holdfast` command never sets it. */
+  /** Only a drill's nodes have it (cli/faulty-node-worker.ts). The `holdfast` command never sets it. */
   readonly wrapDevices?: WorldParts['wrapDevices']
   /** A `ChildOptions.launcher` for each node of a recovery drill. A test sets it, to limit their memory. */
   readonly launcherOfDrillNode?: (id: string) => readonly string[]

@@ -1,14 +1,14 @@
 /** Fetches `/status` from a node. */
 
-import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
-import { PREVIOUS_RELEASE } from '../../base/format-versions.ts'
-import { HOLDFAST_VERSION } from '../../base/version.ts'
-import { findTlsAdvice } from '../../client/tls-socket.ts'
-import { isUnixSocket } from '../../env/network.ts'
-import { isFromOldRelease, type NodeStatus } from '../../server/monitoring/node-status.ts'
-import { TARGET_HINT } from '../ask-node.ts'
-import { withSockets } from '../target/shared-node.ts'
+import { type StorageError, storageError, toStorageError } from '../base/errors/errors.ts'
+import { PREVIOUS_RELEASE } from '../base/format-versions.ts'
+import { HOLDFAST_VERSION } from '../base/version.ts'
+import { findTlsAdvice } from '../client/tls-socket.ts'
+import { isUnixSocket } from '../env/network.ts'
+import { isFromOldRelease, type NodeStatus } from '../server/monitoring/node-status.ts'
+import { TARGET_HINT } from './ask-node.ts'
 import { type HttpTarget, httpGet, urlOf } from './http-get.ts'
+import { withSockets } from './target/shared-node.ts'
 
 const ANSWER_TIMEOUT_MS = 5_000
 const ANSWER_BYTES_MAX = 64 * 1_048_576

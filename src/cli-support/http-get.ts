@@ -2,9 +2,9 @@
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
-import { describeFailure, type TlsSettings, tlsOptions } from '../../client/tls-socket.ts'
-import { type Address, isUnixSocket } from '../../env/network.ts'
-import { showAddress } from '../../runtime/options/value-kinds.ts'
+import { describeFailure, type TlsSettings, tlsOptions } from '../client/tls-socket.ts'
+import { type Address, isUnixSocket } from '../env/network.ts'
+import { showAddress } from '../runtime/options/value-kinds.ts'
 
 export type HttpTarget = { readonly address: Address; readonly tls?: TlsSettings | undefined }
 type Reply = { readonly status: number; readonly date: string; readonly body: string }

@@ -9,22 +9,22 @@
 import { randomBytes } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { storageError } from '../../base/errors/errors.ts'
-import { CLUSTER_VERSION_MIN, PREVIOUS_RELEASE } from '../../base/format-versions.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { Address } from '../../env/network.ts'
-import { readEndpoints } from '../../runtime/endpoints-file.ts'
-import { configurationError } from '../../runtime/options/option-problem.ts'
-import type { OptionName } from '../../runtime/options/option-table.ts'
-import { resolveOptions } from '../../runtime/options/resolve-options.ts'
-import { findPlatformProblem } from '../../runtime/platform-check.js'
-import type { Runtime } from '../../runtime/start-runtime.ts'
-import type { NodeTarget } from '../ask-node.ts'
-import type { CommandContext } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode } from '../find-node.ts'
-import { loadSettings } from '../target/settings.ts'
-import { findSharedNode } from '../target/shared-node.ts'
+import { storageError } from '../base/errors/errors.ts'
+import { CLUSTER_VERSION_MIN, PREVIOUS_RELEASE } from '../base/format-versions.ts'
+import type { Logger } from '../env/logger.ts'
+import type { Address } from '../env/network.ts'
+import { readEndpoints } from '../runtime/endpoints-file.ts'
+import { configurationError } from '../runtime/options/option-problem.ts'
+import type { OptionName } from '../runtime/options/option-table.ts'
+import { resolveOptions } from '../runtime/options/resolve-options.ts'
+import { findPlatformProblem } from '../runtime/platform-check.js'
+import type { Runtime } from '../runtime/start-runtime.ts'
+import type { NodeTarget } from './ask-node.ts'
+import type { CommandContext } from './command-context.ts'
+import { findNode } from './find-node.ts'
+import type { NodeFlags } from './node-flags.ts'
+import { loadSettings } from './target/settings.ts'
+import { findSharedNode } from './target/shared-node.ts'
 
 export type OpenNodeFlags = NodeFlags & { readonly offline?: boolean }
 export type OpenedNode = { readonly target: NodeTarget; readonly isOffline: boolean; close(): Promise<void> }
@@ -104,7 +104,7 @@ export async function startOfflineRuntime(
   if (holdsVersion) flags.set('hold-cluster-version', String(CLUSTER_VERSION_MIN))
   const { resolved, problems } = resolveOptions({ flags, environment: {}, file: null })
   if (problems.length > 0) throw configurationError(problems)
-  const { startRuntime } = await import('../../runtime/start-runtime.ts')
+  const { startRuntime } = await import('../runtime/start-runtime.ts')
   return startRuntime(resolved, {
     processId: context.processId,
     logger: errorLogger(context),

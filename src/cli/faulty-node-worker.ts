@@ -4,8 +4,9 @@
  * An ordinary node must never inject a fault. So this is a separate program: the `holdfast` command does not load the injector,
  * and no option, variable or request can make it do so.
  */
-import { runProgram } from '../program.ts'
-import { receiveFaults } from './fault-injector.ts'
+
+import { receiveFaults } from '../drills/fault-injector.ts'
+import { runProgram } from './program.ts'
 
 process.exit(
   await runProgram(process.argv.slice(2), {

@@ -7,7 +7,7 @@
 import nodeModule from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { findNodeProblem, findPlatformProblem } from '../runtime/platform-check.js'
-import { ALLOCATOR, YOUNG_SPACE } from './process-settings.js'
+import { ALLOCATOR, YOUNG_SPACE } from '../runtime/process-settings.js'
 
 /** Commands that load RocksDB. The others also work on hosts that cannot run a node. */
 const STORAGE_COMMANDS = /^(start|demo|backup restore|cluster unsafe-recover)\b/

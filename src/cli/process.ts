@@ -1,7 +1,7 @@
 /** The process wrapper of every `holdfast` command: runs the program with its arguments and exits with its code. */
 
 import { isatty } from 'node:tty'
-import { EXIT_FAILED, EXIT_OK } from './command-context.ts'
+import { EXIT_FAILED, EXIT_OK } from '../cli-support/command-context.ts'
 import { runProgram } from './program.ts'
 
 // A node keeps serving when its output is unwritable. Other commands exit, but a closed pipe, as in `holdfast status | head`, is
@@ -35,7 +35,7 @@ let code: number
 try {
   code = await runProgram(process.argv.slice(2), context)
 } catch (thrown) {
-  const { reportError } = await import('./report-error.ts')
+  const { reportError } = await import('../cli-support/report-error.ts')
   reportError(context, 'the command failed', thrown)
   code = EXIT_FAILED
 }

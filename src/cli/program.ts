@@ -6,7 +6,7 @@
 import { Command, CommanderError } from 'commander'
 import { redactText } from '../base/display/redaction.ts'
 import { HOLDFAST_VERSION } from '../base/version.ts'
-import { type CommandContext, EXIT_OK } from './command-context.ts'
+import { type CommandContext, EXIT_OK } from '../cli-support/command-context.ts'
 import { addBackupCommand } from './commands/backup.ts'
 import { addBenchCommand } from './commands/bench.ts'
 import { addClusterCommand } from './commands/cluster.ts'

@@ -6,11 +6,11 @@
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Database } from '../../api/api.ts'
-import type { increment } from '../../api/increment.ts'
-import type { QueueWorker } from '../../api/queue-types.ts'
-import type { RowOf, TypedCollection } from '../../api/schema-types.ts'
-import type { connectDatabase } from '../../library/remote/connect.ts'
+import type { Database } from '../api/api.ts'
+import type { increment } from '../api/increment.ts'
+import type { QueueWorker } from '../api/queue-types.ts'
+import type { RowOf, TypedCollection } from '../api/schema-types.ts'
+import type { connectDatabase } from '../library/remote/connect.ts'
 import { auditThrough, Callers, CheckedCounter, sumAudits } from './callers.ts'
 import type { Audit } from './drill-plan.ts'
 

@@ -4,8 +4,8 @@
  * any failed attempts in between.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Database } from '../../api/api.ts'
-import type { connectDatabase } from '../../library/remote/connect.ts'
+import type { Database } from '../api/api.ts'
+import type { connectDatabase } from '../library/remote/connect.ts'
 import type { Audit } from './drill-plan.ts'
 
 const THINK_MS_DEFAULT = 50

@@ -1,5 +1,5 @@
 /** The result of a drill: a table with one column per kind of standby, and whether the drill passed. */
-import { renderColumns } from '../columns.ts'
+import { renderColumns } from '../cli-support/columns.ts'
 import type { Audit, DrillPlan, Round, Standby } from './drill-plan.ts'
 
 export type StandbyResult = {

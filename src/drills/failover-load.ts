@@ -3,10 +3,10 @@
  * handle, because a handle keeps its calls in order, so one stalled kind would delay the others.
  */
 import { randomUUID } from 'node:crypto'
-import type { Database } from '../../api/api.ts'
-import { SYSTEM_ENV } from '../../client/client-env.ts'
-import { DEFAULT_POLICY } from '../../client/policy.ts'
-import { connectDatabase } from '../../library/remote/connect.ts'
+import type { Database } from '../api/api.ts'
+import { SYSTEM_ENV } from '../client/client-env.ts'
+import { DEFAULT_POLICY } from '../client/policy.ts'
+import { connectDatabase } from '../library/remote/connect.ts'
 import { auditThrough, Callers } from './callers.ts'
 import type { Audit, Traffic } from './drill-plan.ts'
 

@@ -3,9 +3,9 @@
  * injects the faults of its own disk and clock (fault-injector.ts).
  */
 import assert from 'node:assert/strict'
-import type { Address } from '../../env/network.ts'
-import { workerUrl } from '../../env-node/worker-url.ts'
-import { type ChildNode, type ChildOptions, startChild } from '../demo/child-node.ts'
+import type { Address } from '../env/network.ts'
+import { workerUrl } from '../env-node/worker-url.ts'
+import { type ChildNode, type ChildOptions, startChild } from './demo/child-node.ts'
 import { DrillCluster, type DrillNode } from './drill-cluster.ts'
 import type { InjectedFaults } from './fault-injector.ts'
 import { TcpRelay } from './tcp-relay.ts'

@@ -7,10 +7,10 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type Disk, DiskFault, type DiskFile } from '../../env/disk.ts'
-import { type Engine, EngineFault } from '../../env/engine.ts'
-import type { Address } from '../../env/network.ts'
-import type { Devices } from '../../runtime/compose-world.ts'
+import { type Disk, DiskFault, type DiskFile } from '../env/disk.ts'
+import { type Engine, EngineFault } from '../env/engine.ts'
+import type { Address } from '../env/network.ts'
+import type { Devices } from '../runtime/compose-world.ts'
 import { reportUsage } from './node-usage.ts'
 
 /** The faults of one node. Each message of the drill replaces all of them. */

@@ -1,8 +1,8 @@
 /** The Redis port of one node of the drill. It reconnects for the next command after a failure. */
 import { connect } from 'node:net'
-import { RespConnection } from '../../client/resp-connection.ts'
-import type { RespReply } from '../../client/resp-parser.ts'
-import type { Address } from '../../env/network.ts'
+import { RespConnection } from '../client/resp-connection.ts'
+import type { RespReply } from '../client/resp-parser.ts'
+import type { Address } from '../env/network.ts'
 
 export class KeyHost {
   readonly #address: Address

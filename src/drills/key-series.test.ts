@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
 import { deflateSync } from 'node:zlib'
-import type { Database } from '../../api/api.ts'
+import type { Database } from '../api/api.ts'
 import { DEFAULT_VALUE_BYTES } from './drill-plan.ts'
 import { KeySeries } from './key-series.ts'
 

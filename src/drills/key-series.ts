@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer'
 import { createCipheriv, createHash } from 'node:crypto'
-import type { Database } from '../../api/api.ts'
+import type { Database } from '../api/api.ts'
 import type { Audit } from './drill-plan.ts'
 
 const CIPHER_BLOCK_BYTES = 16

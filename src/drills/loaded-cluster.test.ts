@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { temporaryDirectory } from '../../../test/integration/holdfast-process.ts'
+import { temporaryDirectory } from '../../test/integration/holdfast-process.ts'
 import { LoadedCluster } from './loaded-cluster.ts'
 
 test('a kept directory keeps its value size, which is 1 KB if it records none', async (t) => {

@@ -5,7 +5,7 @@
  *
  * Failure model: a killed node does not report its last `REPORT_MS`.
  */
-import type { Connection, Network } from '../../env/network.ts'
+import type { Connection, Network } from '../env/network.ts'
 
 const REPORT_MS = 50
 

@@ -1,10 +1,10 @@
 /** The script of each recovery drill. A script starts and ends with three healthy nodes, so the next one can use the same cluster. */
 import assert from 'node:assert/strict'
-import { showDuration } from '../../base/display/show-quantity.ts'
+import { showDuration } from '../base/display/show-quantity.ts'
 import type { DrillNode } from './drill-cluster.ts'
 import type { RecoveryDrillName } from './drill-plan.ts'
 import { DATA_GROUP } from './fault-cluster.ts'
-import { type Recovery, RecoveryMeter, type RecoveryRig } from './recovery-meter.ts'
+import { type Recovery, RecoveryMeter, type RecoveryRig } from './recovery-observer.ts'
 import { CORRUPT_BYTES, flipBytes, listTableFiles, scrub } from './table-corruption.ts'
 
 /** The shares of the data that a new node has received when the drill interrupts its copy. */

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { StatusRound } from '../../server/diagnosis/stop-blockers.ts'
+import type { StatusRound } from '../server/monitoring/diagnosis/stop-blockers.ts'
 import type { DrillNode } from './drill-cluster.ts'
 import type { LoadedCluster } from './loaded-cluster.ts'
-import { sustainedRate, watchProgress } from './recovery-meter.ts'
+import { sustainedRate, watchProgress } from './recovery-observer.ts'
 
 const TEN_MINUTES_MS = 600_000
 

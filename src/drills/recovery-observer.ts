@@ -7,7 +7,7 @@
 import assert from 'node:assert/strict'
 import { lstat, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { findStopBlockers, type StatusRound } from '../../server/diagnosis/stop-blockers.ts'
+import { findStopBlockers, type StatusRound } from '../server/monitoring/diagnosis/stop-blockers.ts'
 import type { DrillNode } from './drill-cluster.ts'
 import { showDataSize } from './drill-report.ts'
 import { DATA_GROUP } from './fault-cluster.ts'

@@ -4,10 +4,10 @@
  * A timeline must show what happened, not what should happen. So a drill writes only the lines for its own actions. The others
  * come from the nodes' `/status`, from `holdfast doctor` and from the load. A step throws if its expectation is not met in time.
  */
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { Finding } from '../../server/diagnosis/finding.ts'
-import { findNotReady } from '../../server/http/http-routes.ts'
-import type { NodeStatus } from '../../server/monitoring/node-status.ts'
+import { CONTROL_GROUP } from '../base/ids.ts'
+import type { Finding } from '../server/monitoring/diagnosis/finding.ts'
+import { findNotReady } from '../server/monitoring/http/http-routes.ts'
+import type { NodeStatus } from '../server/monitoring/node-status.ts'
 import type { Callers } from './callers.ts'
 import type { DrillNode } from './drill-cluster.ts'
 import type { FaultCluster } from './fault-cluster.ts'

@@ -1,6 +1,6 @@
 /** The result of `holdfast drill restore`, which `--json` prints as it is, and its text form. */
-import { renderColumns } from '../columns.ts'
-import { counted, showUptime } from '../show-values.ts'
+import { renderColumns } from '../cli-support/columns.ts'
+import { counted, showUptime } from '../cli-support/show-values.ts'
 
 /** A table that failed has only `problem` of the optional members. */
 export type TableResult = {

@@ -4,18 +4,18 @@
  *
  * Failure model: a table that fails is reported, and the others are still checked.
  */
-import { toHits } from '../../api/flat-hits.ts'
-import { callsThrough, createExecutor } from '../../api/operations/executor.ts'
-import type { Cursor, Page } from '../../api/operations/reads/row-pages.ts'
-import type { CallNode } from '../../api/operations/table.ts'
-import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
-import { storageError, toStorageError } from '../../base/errors/errors.ts'
-import { type Collection, DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
-import { type Field, isDenseVector, isVector } from '../../collections/schema.ts'
-import { toStoreUrl } from '../../runtime/options/value-kinds.ts'
-import { CRASH_LOOP } from '../../server/collections/feeds/view-crashes.ts'
-import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
-import type { RunningNode } from '../../server/node-options.ts'
+import { toHits } from '../api/flat-hits.ts'
+import { callsThrough, createExecutor } from '../api/operations/executor.ts'
+import type { Cursor, Page } from '../api/operations/reads/row-pages.ts'
+import type { CallNode } from '../api/operations/table.ts'
+import { type ResultRows, unpackRows } from '../api/packed-rows.ts'
+import { storageError, toStorageError } from '../base/errors/errors.ts'
+import { toStoreUrl } from '../runtime/options/value-kinds.ts'
+import type { RunningNode } from '../server/node/node-options.ts'
+import { CRASH_LOOP } from '../server/tables/feeds/view-crashes.ts'
+import { NOT_YET_LOADED } from '../server/tables/shard-reader.ts'
+import { type Collection, DEFAULT_DATABASE } from '../state/tables/catalog/collections.ts'
+import { type Field, isDenseVector, isVector } from '../state/tables/schema.ts'
 import type { TableResult } from './restore-report.ts'
 
 const ORIGIN = { protocol: 'milvus', address: '' } as const

@@ -1,7 +1,12 @@
 /** Runs a failover drill, with a temporary cluster for each kind of standby. */
-import { type CommandContext, EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK } from '../command-context.ts'
-import { reportError } from '../report-error.ts'
-import { watchStopSignals } from '../start/stop-signals.ts'
+import {
+  type CommandContext,
+  EXIT_FAILED,
+  EXIT_INTERRUPTED,
+  EXIT_OK,
+} from '../cli-support/command-context.ts'
+import { reportError } from '../cli-support/report-error.ts'
+import { watchStopSignals } from '../cli-support/stop-signals.ts'
 import { watchHost } from './busy-host.ts'
 import { DrillCluster, makeDrillDirectory } from './drill-cluster.ts'
 import { type DrillPlan, type Round, STANDBYS, type Standby } from './drill-plan.ts'

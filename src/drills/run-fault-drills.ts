@@ -4,9 +4,9 @@
  * A drill passes if every step of its script succeeds, no call fails or pauses for too long, and every node returns each
  * acknowledged write exactly once. After a failed drill the others still run.
  */
-import { increment } from '../../api/increment.ts'
-import { connectDatabase } from '../../library/remote/connect.ts'
-import type { CommandContext } from '../command-context.ts'
+import { increment } from '../api/increment.ts'
+import type { CommandContext } from '../cli-support/command-context.ts'
+import { connectDatabase } from '../library/remote/connect.ts'
 import { ApplicationLoad } from './application-load.ts'
 import { watchHost } from './busy-host.ts'
 import type { CallReport } from './callers.ts'

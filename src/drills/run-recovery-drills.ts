@@ -5,15 +5,15 @@
  * hardware. After a failed drill the others still run, unless the cluster cannot regain its redundancy.
  */
 import { resolve } from 'node:path'
-import { showDuration } from '../../base/display/show-quantity.ts'
-import type { CommandContext } from '../command-context.ts'
+import { showDuration } from '../base/display/show-quantity.ts'
+import type { CommandContext } from '../cli-support/command-context.ts'
 import { watchHost } from './busy-host.ts'
 import type { RecoveryDrillFlags, RecoveryDrillName, RecoveryStep } from './drill-plan.ts'
 import { showDataSize } from './drill-report.ts'
 import { DATA_GROUP } from './fault-cluster.ts'
 import { LoadedCluster } from './loaded-cluster.ts'
 import { RECOVERY_SCRIPTS } from './recovery-drills.ts'
-import { type Recovery, restoreRedundancy } from './recovery-meter.ts'
+import { type Recovery, restoreRedundancy } from './recovery-observer.ts'
 import { Rehearsal } from './rehearsal.ts'
 import { exitCodeOf } from './run-drill.ts'
 import {

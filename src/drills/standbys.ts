@@ -11,9 +11,9 @@
  */
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import { rename } from '../../env-node/files/busy-files.ts'
-import { isWarming } from '../../server/collections/warmth/warmth.ts'
+import { CONTROL_GROUP } from '../base/ids.ts'
+import { rename } from '../env-node/files/busy-files.ts'
+import { isWarming } from '../server/common/warmth.ts'
 import type { DrillCluster, DrillNode } from './drill-cluster.ts'
 import type { DrillPlan, Phases, Round, Standby, Traffic } from './drill-plan.ts'
 import type { FailoverLoad } from './failover-load.ts'

@@ -7,8 +7,8 @@
  */
 import assert from 'node:assert/strict'
 import { randomInt, randomUUID } from 'node:crypto'
-import type { Database } from '../../api/api.ts'
-import { connectDatabase } from '../../library/remote/connect.ts'
+import type { Database } from '../api/api.ts'
+import { connectDatabase } from '../library/remote/connect.ts'
 import { auditThrough, Callers, sumAudits } from './callers.ts'
 import type { Audit } from './drill-plan.ts'
 import { percentile } from './drill-report.ts'

@@ -7,7 +7,7 @@
  */
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
-import type { Address } from '../../env/network.ts'
+import type { Address } from '../env/network.ts'
 
 /** The relay stops reading from a sender while this many of its bytes are undelivered. */
 const WINDOW_BYTES = 4 * 1024 * 1024

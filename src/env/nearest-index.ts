@@ -127,7 +127,7 @@ export interface NearestIndexes {
 }
 
 export interface NearestIndex {
-  /** Identifies the row of each label (collections/view/search/index-labels.ts). Empty in format versions 1 and 2. */
+  /** Identifies the row of each label (state/tables/view/search/index-labels.ts). Empty in format versions 1 and 2. */
   readonly rowIds: Uint32Array
   /** False if the index stores 32-bit floats or bits instead of 8-bit codes. */
   readonly hasCodes?: boolean

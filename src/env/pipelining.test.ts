@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimClock } from '../../../sim/world/clock.ts'
-import { driveUntilSettled } from '../../../sim/world/drive.ts'
-import { createScheduler } from '../../../sim/world/scheduler.ts'
-import { transferWindowBytes } from '../../base/memory-plan.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import { TransferWindow } from '../../env/transfer-window.ts'
+import { createSimClock } from '../../sim/world/clock.ts'
+import { driveUntilSettled } from '../../sim/world/drive.ts'
+import { createScheduler } from '../../sim/world/scheduler.ts'
+import { transferWindowBytes } from '../base/memory-plan.ts'
+import { type Clock, sleep } from './clock.ts'
 import { readInOrder, transferEach } from './pipelining.ts'
+import { TransferWindow } from './transfer-window.ts'
 
 const MIB = 1024 * 1024
 const ITEMS = Array.from({ length: 200 }, (_, at) => at)

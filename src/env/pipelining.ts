@@ -1,10 +1,6 @@
 /** Keeps several requests of a transfer in flight, within the store's windows (env/transfer-window.ts). */
-import type { ObjectStore } from '../../env/object-store.ts'
-import {
-  createTransferWindows,
-  type TransferWindow,
-  type TransferWindows,
-} from '../../env/transfer-window.ts'
+import type { ObjectStore } from './object-store.ts'
+import { createTransferWindows, type TransferWindow, type TransferWindows } from './transfer-window.ts'
 
 /** The windows of the stores that bring none. */
 const fixedWindows = new WeakMap<ObjectStore, TransferWindows>()

@@ -6,8 +6,8 @@
 import { once } from 'node:events'
 import { HoldfastError } from '../api/holdfast-error.ts'
 import type { ByteString } from '../base/bytes.ts'
-import { isError, type Reply } from '../kv/reply.ts'
 import { blockingTimeoutMs, isEmptyReply } from '../redis/blocking-request.ts'
+import { isError, type Reply } from '../state/keys/reply.ts'
 import { droppable } from './abortable.ts'
 import type { Transport } from './transport.ts'
 

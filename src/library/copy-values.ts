@@ -3,7 +3,7 @@
 import { isDate, isTypedArray } from 'node:util/types'
 import { invalidArgument } from '../api/arguments.ts'
 import { needsCodec } from '../api/wire/clone-limits.ts'
-import { decodeValue, encodeValue } from '../collections/values/value-codec.ts'
+import { decodeValue, encodeValue } from '../state/tables/values/value-codec.ts'
 
 /** The fast copy gives up after this many objects and arrays, because the value may be circular. */
 const CONTAINERS_MAX = 256

@@ -14,8 +14,8 @@ import { HoldfastError } from '../api/holdfast-error.ts'
 import { isIncrement } from '../api/increment.ts'
 import type { RuleOptions, Validator } from '../api/rule-types.ts'
 import type { Unique } from '../api/value-types.ts'
-import { showValue } from '../collections/values/bad-value.ts'
-import { setMember } from '../collections/values/stored-values.ts'
+import { showValue } from '../state/tables/values/bad-value.ts'
+import { setMember } from '../state/tables/values/stored-values.ts'
 import { toPlainData } from './tables/row-inputs.ts'
 
 export type HandleOptions = CollectionOptions<Unique> & RuleOptions & { readonly schema?: unknown }

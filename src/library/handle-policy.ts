@@ -1,7 +1,7 @@
 /** What belongs to one `Database` and is not stored: `maxWaitMs`, the receiver of its warnings and the rules of its tables. */
 import type { ConnectOptions, LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
-import { QUEUE_GUARD } from '../kv/types/queue/queue-limits.ts'
+import { QUEUE_GUARD } from '../state/keys/types/queue/queue-limits.ts'
 import { NamedRules } from './tables/named-rules.ts'
 import type { Transport } from './transport.ts'
 

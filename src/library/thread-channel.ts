@@ -6,7 +6,7 @@
  *
  *   port     the sender's ring buffer; then null to wake the receiver, or a cloned message, which follows its `id` if it has one
  *   ring     i32 × 3: write offset, read offset, wake-up flag; frames
- *   frame    i32: the number of messages that were cloned before it; a value (collections/values/value-codec.ts)
+ *   frame    i32: the number of messages that were cloned before it; a value (state/tables/values/value-codec.ts)
  *
  * Failure model: a frame is published only when it is complete, so a sender that dies leaves no partial message.
  * A cloned message that the receiver cannot deserialize is lost, and its `id` is reported.
@@ -14,7 +14,7 @@
 import { Buffer } from 'node:buffer'
 import { isSharedArrayBuffer, isUint8Array } from 'node:util/types'
 import { needsCodec } from '../api/wire/clone-limits.ts'
-import { Decoder, decodeValue, Encoder, encodeValue } from '../collections/values/value-codec.ts'
+import { Decoder, decodeValue, Encoder, encodeValue } from '../state/tables/values/value-codec.ts'
 
 const [WRITTEN, READ, IS_WAKING] = [0, 1, 2]
 const STATE_BYTES = 16

@@ -5,10 +5,10 @@
  */
 
 import { Buffer } from 'node:buffer'
-import type { CollectionsChange } from '../collections/catalog/change.ts'
-import { isJsonDefault } from '../collections/missing-values.ts'
-import { RequestError } from '../collections/request/request-error.ts'
-import { checkFieldName, MAX_CAPACITY_MAX, maxLengthLimit } from '../collections/request/schema-rules.ts'
+import type { CollectionsChange } from '../state/tables/catalog/change.ts'
+import { isJsonDefault } from '../state/tables/missing-values.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { checkFieldName, MAX_CAPACITY_MAX, maxLengthLimit } from '../state/tables/request/schema-rules.ts'
 import {
   DataType,
   DIMENSION_MAX,
@@ -17,12 +17,12 @@ import {
   isVector,
   type ScalarValue,
   withDefault,
-} from '../collections/schema.ts'
-import { typeName } from '../collections/type-names.ts'
-import { toMilvusField } from '../collections/values/bytes-fields.ts'
-import { INT_RANGES } from '../collections/values/scalar-values.ts'
-import { formatTimestamp, isTimestamp, parseTimestamp } from '../collections/values/timestamps.ts'
-import { wellKnownTextProblem } from '../collections/values/well-known-text.ts'
+} from '../state/tables/schema.ts'
+import { typeName } from '../state/tables/type-names.ts'
+import { toMilvusField } from '../state/tables/values/bytes-fields.ts'
+import { INT_RANGES } from '../state/tables/values/scalar-values.ts'
+import { formatTimestamp, isTimestamp, parseTimestamp } from '../state/tables/values/timestamps.ts'
+import { wellKnownTextProblem } from '../state/tables/values/well-known-text.ts'
 import { isDataType, SCALAR_KEYS, type ScalarType } from './data-types.ts'
 import type { FieldSchemaMessage, KeyValue, ValueFieldMessage } from './messages.ts'
 import { checkFlags } from './properties.ts'

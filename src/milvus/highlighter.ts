@@ -4,10 +4,10 @@
  * Failure model: an invalid or unsupported setting is a `RequestError` that names it.
  */
 
-import { RequestError } from '../collections/request/request-error.ts'
-import { type Field, fieldNamed, type Schema } from '../collections/schema.ts'
-import { isOptions } from '../collections/text/analyzer-options.ts'
-import type { HighlightStyle } from '../collections/text/highlight.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { type Field, fieldNamed, type Schema } from '../state/tables/schema.ts'
+import { isOptions } from '../state/tables/text/analyzer-options.ts'
+import type { HighlightStyle } from '../state/tables/text/highlight.ts'
 import type { KeyValue } from './messages.ts'
 import { type Parameters, readParameters } from './parameters.ts'
 

@@ -8,8 +8,8 @@ import {
   refuseAbbreviation,
   TRUE_TEXT,
   timeZoneOf,
-} from '../collections/request/property-values.ts'
-import { RequestError } from '../collections/request/request-error.ts'
+} from '../state/tables/request/property-values.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
 import type { KeyValue } from './messages.ts'
 
 const FLAG =

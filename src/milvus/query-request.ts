@@ -4,13 +4,13 @@
  * Failure model: the same as for searches (search-request.ts).
  */
 
-import { UTC } from '../collections/filter/time/time-zone.ts'
-import { parseOrderBy } from '../collections/request/order-by.ts'
-import { resolveQueryOutput } from '../collections/request/output-fields.ts'
-import { type QueryRequest, RESULTS_MAX, withTimeZone } from '../collections/request/read-plans.ts'
-import { RequestError } from '../collections/request/request-error.ts'
-import type { Schema } from '../collections/schema.ts'
-import type { OrderKey } from '../collections/view/row-order.ts'
+import { UTC } from '../state/tables/filter/time/time-zone.ts'
+import { parseOrderBy } from '../state/tables/request/order-by.ts'
+import { resolveQueryOutput } from '../state/tables/request/output-fields.ts'
+import { type QueryRequest, RESULTS_MAX, withTimeZone } from '../state/tables/request/read-plans.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import type { Schema } from '../state/tables/schema.ts'
+import type { OrderKey } from '../state/tables/view/row-order.ts'
 import { type ConsistencyMessage, decodeConsistency } from './consistency.ts'
 import { decodeFilter } from './filter.ts'
 import type { KeyValue, TemplateValueMessage } from './messages.ts'

@@ -8,17 +8,17 @@
  * vectors share memory with the message.
  */
 import { Buffer } from 'node:buffer'
-import type { Column, Rows } from '../collections/column.ts'
-import { RequestError } from '../collections/request/request-error.ts'
-import { DYNAMIC_FIELD_NAME, type Field, fieldNamed, isVector, type Schema } from '../collections/schema.ts'
+import type { Column, Rows } from '../state/tables/column.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { DYNAMIC_FIELD_NAME, type Field, fieldNamed, isVector, type Schema } from '../state/tables/schema.ts'
 import {
   assembleRows,
   invalidField,
   type WriteRules,
   withNullRows,
-} from '../collections/values/assemble-rows.ts'
-import { makeEmptyColumn } from '../collections/values/spread-column.ts'
-import { makeSource, type ValueSource, wrongType } from '../collections/values/value-source.ts'
+} from '../state/tables/values/assemble-rows.ts'
+import { makeEmptyColumn } from '../state/tables/values/spread-column.ts'
+import { makeSource, type ValueSource, wrongType } from '../state/tables/values/value-source.ts'
 import type { FieldDataMessage } from './messages.ts'
 import { unpackBooleans } from './packed.ts'
 import { decodeScalars } from './scalar-decoder.ts'

@@ -4,14 +4,14 @@
  * Failure model: a value of the wrong type or out of range is a `RequestError` that names the field and row.
  */
 import { Buffer } from 'node:buffer'
-import { type Column, makeNumbers } from '../collections/column.ts'
-import { DataType, type Field } from '../collections/schema.ts'
-import { fromBase64 } from '../collections/values/bytes-fields.ts'
-import { joinBytes } from '../collections/values/joined-bytes.ts'
-import { INT_RANGES } from '../collections/values/scalar-values.ts'
-import { decodeTexts, decodeTimestamps } from '../collections/values/text-columns.ts'
-import { isTimestamp } from '../collections/values/timestamps.ts'
-import { refuse, type ValueSource, wrongType } from '../collections/values/value-source.ts'
+import { type Column, makeNumbers } from '../state/tables/column.ts'
+import { DataType, type Field } from '../state/tables/schema.ts'
+import { fromBase64 } from '../state/tables/values/bytes-fields.ts'
+import { joinBytes } from '../state/tables/values/joined-bytes.ts'
+import { INT_RANGES } from '../state/tables/values/scalar-values.ts'
+import { decodeTexts, decodeTimestamps } from '../state/tables/values/text-columns.ts'
+import { isTimestamp } from '../state/tables/values/timestamps.ts'
+import { refuse, type ValueSource, wrongType } from '../state/tables/values/value-source.ts'
 import { SCALAR_KEYS, type ScalarType } from './data-types.ts'
 import type { ByteTexts, Packed, ScalarFieldMessage } from './messages.ts'
 import {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { RequestError } from '../collections/request/request-error.ts'
-import { DataType, DYNAMIC_FIELD_NAME } from '../collections/schema.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { DataType, DYNAMIC_FIELD_NAME } from '../state/tables/schema.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage } from './messages.ts'
 import { decodeSchema, encodeSchema } from './schema-codec.ts'
 

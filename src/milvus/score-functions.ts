@@ -4,18 +4,18 @@
  *
  * Failure model: an invalid or unsupported function is a `RequestError` that names the parameter.
  */
-import { FilterError } from '../collections/filter/filter-error.ts'
-import { compileFilter } from '../collections/filter/parse-filter.ts'
-import type { Condition, Filter } from '../collections/filter/plan.ts'
+import { FilterError } from '../state/tables/filter/filter-error.ts'
+import { compileFilter } from '../state/tables/filter/parse-filter.ts'
+import type { Condition, Filter } from '../state/tables/filter/plan.ts'
 import {
   type Boost,
   type Boosts,
   type Ranker,
   SCORE_MODES,
   withTimeZone,
-} from '../collections/request/read-plans.ts'
-import { RequestError } from '../collections/request/request-error.ts'
-import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../collections/schema.ts'
+} from '../state/tables/request/read-plans.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { DataType, type Field, fieldNamed, primaryKeyOf, type Schema } from '../state/tables/schema.ts'
 import { decodeFilter } from './filter.ts'
 import type { KeyValue } from './messages.ts'
 import { type Parameters, readParameters } from './parameters.ts'

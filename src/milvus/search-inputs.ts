@@ -2,9 +2,9 @@
  * Splits a Search request into its inputs (the query vectors and the filter) and its plan (everything else), which
  * applications usually repeat unchanged.
  */
-import { UTC } from '../collections/filter/time/time-zone.ts'
-import { type SearchInputs, type SearchRequest, withTimeZone } from '../collections/request/read-plans.ts'
-import type { Schema } from '../collections/schema.ts'
+import { UTC } from '../state/tables/filter/time/time-zone.ts'
+import { type SearchInputs, type SearchRequest, withTimeZone } from '../state/tables/request/read-plans.ts'
+import type { Schema } from '../state/tables/schema.ts'
 import { decodeFilter } from './filter.ts'
 import { decodeQueries, type SearchRequestMessage } from './search-request.ts'
 

@@ -5,8 +5,8 @@
  * rejected, because ignoring them would silently give wrong results.
  */
 
-import { UTC } from '../collections/filter/time/time-zone.ts'
-import { resolveOutputFields } from '../collections/request/output-fields.ts'
+import { UTC } from '../state/tables/filter/time/time-zone.ts'
+import { resolveOutputFields } from '../state/tables/request/output-fields.ts'
 import {
   type HybridSearchRequest,
   type Ranker,
@@ -17,8 +17,8 @@ import {
   type SearchRequest,
   type VectorSearch,
   withTimeZone,
-} from '../collections/request/read-plans.ts'
-import { type FailureKind, RequestError } from '../collections/request/request-error.ts'
+} from '../state/tables/request/read-plans.ts'
+import { type FailureKind, RequestError } from '../state/tables/request/request-error.ts'
 import {
   DataType,
   type Field,
@@ -26,7 +26,7 @@ import {
   isVector,
   primaryKeyOf,
   type Schema,
-} from '../collections/schema.ts'
+} from '../state/tables/schema.ts'
 import { type ConsistencyMessage, decodeConsistency } from './consistency.ts'
 import { decodeFilter } from './filter.ts'
 import { decodeIds } from './ids.ts'

@@ -2,10 +2,10 @@
  * Carries sharded tables over the Milvus protocol, for export and import (docs/internals/formats/collections.md, "Export"). Other
  * clients see the stored schema, because their iterators need a unique primary key.
  */
-import type { Collection } from '../collections/catalog/collections.ts'
-import { RequestError } from '../collections/request/request-error.ts'
-import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../collections/schema.ts'
-import { COMPOSITE_KEY_NAME, declaredSchema, shardedSchema, shardKeyOf } from '../collections/sharding.ts'
+import type { Collection } from '../state/tables/catalog/collections.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../state/tables/schema.ts'
+import { COMPOSITE_KEY_NAME, declaredSchema, shardedSchema, shardKeyOf } from '../state/tables/sharding.ts'
 import type { KeyValue } from './messages.ts'
 
 /** Names the shard key in CreateCollection and in a declared description. It is not stored. */

@@ -4,9 +4,9 @@
  * Failure model: an invalid or unsupported setting is a `RequestError` that names it.
  */
 
-import { RequestError } from '../collections/request/request-error.ts'
-import { requireAnalyzer } from '../collections/request/schema-rules.ts'
-import { ANALYZER_REVISIONS, DataType, FIELD_NAME, type Field } from '../collections/schema.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { requireAnalyzer } from '../state/tables/request/schema-rules.ts'
+import { ANALYZER_REVISIONS, DataType, FIELD_NAME, type Field } from '../state/tables/schema.ts'
 import type {
   CollectionSchemaMessage,
   FieldSchemaMessage,

@@ -1,8 +1,8 @@
 /** The `timezone` and `time_fields` parameters of a query or search. */
 
-import { checkTimeZone, refuseAbbreviation } from '../collections/request/property-values.ts'
-import { RequestError } from '../collections/request/request-error.ts'
-import { TIME_PARTS, type TimeFormat } from '../collections/values/timestamps.ts'
+import { checkTimeZone, refuseAbbreviation } from '../state/tables/request/property-values.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { TIME_PARTS, type TimeFormat } from '../state/tables/values/timestamps.ts'
 import type { Parameters } from './parameters.ts'
 
 export function decodeTimeFormat({ text }: Parameters, defaultZone: string): TimeFormat {

@@ -4,12 +4,12 @@
  * Failure model: a wrong type or dimension, or a NaN or infinite component, is a `RequestError` that names the
  * field and the row.
  */
-import type { Column } from '../collections/column.ts'
-import { RequestError } from '../collections/request/request-error.ts'
-import { type Field, vectorBytes } from '../collections/schema.ts'
-import { joinBytes } from '../collections/values/joined-bytes.ts'
-import { refuse, type ValueSource, wrongType } from '../collections/values/value-source.ts'
-import { findNotFinite, sortSparse } from '../collections/values/vector-checks.ts'
+import type { Column } from '../state/tables/column.ts'
+import { RequestError } from '../state/tables/request/request-error.ts'
+import { type Field, vectorBytes } from '../state/tables/schema.ts'
+import { joinBytes } from '../state/tables/values/joined-bytes.ts'
+import { refuse, type ValueSource, wrongType } from '../state/tables/values/value-source.ts'
+import { findNotFinite, sortSparse } from '../state/tables/values/vector-checks.ts'
 import { VECTOR_KEYS, type VectorType } from './data-types.ts'
 import type { VectorFieldMessage } from './messages.ts'
 

@@ -1,8 +1,9 @@
 /** The user of a connection, and the login behind AUTH and HELLO. */
-import { type Login, type Origin, type Principal, UNKNOWN_USER } from '../auth/access.ts'
+
 import type { ByteString } from '../base/bytes.ts'
 import { redisErrorLine } from '../base/errors/error-edges.ts'
-import { error, type Reply } from '../kv/reply.ts'
+import { type Login, type Origin, type Principal, UNKNOWN_USER } from '../state/auth/access.ts'
+import { error, type Reply } from '../state/keys/reply.ts'
 import { clientLine } from './commands/client-line.ts'
 import type { LateReply } from './redis-command-spec.ts'
 import { WRONG_PASSWORD } from './redis-errors.ts'

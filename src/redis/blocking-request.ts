@@ -1,9 +1,9 @@
 /**
  * What a blocking command waits for. The state machine executes such a command without blocking and validates its
- * arguments; the gateway repeats it when the keys change (server/redis/blocking).
+ * arguments; the gateway repeats it when the keys change (server/gateway/redis/blocking).
  */
 import type { ByteString } from '../base/bytes.ts'
-import type { Reply } from '../kv/reply.ts'
+import type { Reply } from '../state/keys/reply.ts'
 import type { ParsedCommand } from './data-request.ts'
 import { lowerCase } from './lower-case.ts'
 

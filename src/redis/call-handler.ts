@@ -1,10 +1,11 @@
 /** The interface between the Redis gateway and the library's operations, which are in `api`. */
-import type { Origin, Principal } from '../auth/access.ts'
+
 import type { ByteString } from '../base/bytes.ts'
 import type { CancelSignal } from '../base/cancellation.ts'
 import type { StorageError } from '../base/errors/errors.ts'
 import type { MemoryLease } from '../base/memory-lease.ts'
-import type { ErrorReply, Reply } from '../kv/reply.ts'
+import type { Origin, Principal } from '../state/auth/access.ts'
+import type { ErrorReply, Reply } from '../state/keys/reply.ts'
 import type { BlockingRequest } from './blocking-request.ts'
 import type { ParsedCall } from './commands/holdfast-call.ts'
 import type { DataRequest, ReservePosition } from './data-request.ts'

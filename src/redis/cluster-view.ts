@@ -1,7 +1,7 @@
 /** The view of nodes and slots that the CLUSTER commands report. */
 import type { ByteString } from '../base/bytes.ts'
 import { SLOT_COUNT } from '../base/ids.ts'
-import type { Reply } from '../kv/reply.ts'
+import type { Reply } from '../state/keys/reply.ts'
 
 export type ClusterNode = {
   /** 40 hexadecimal digits, like a Redis node ID. */

@@ -1,7 +1,7 @@
 /** Command metadata without executors, for COMMAND and the reference page. */
 import type { ByteString } from '../base/bytes.ts'
-import type { CommandInfo } from '../kv/command-info.ts'
-import type { ErrorReply } from '../kv/reply.ts'
+import type { CommandInfo } from '../state/keys/command-info.ts'
+import type { ErrorReply } from '../state/keys/reply.ts'
 
 export type CatalogEntry = {
   readonly info: CommandInfo

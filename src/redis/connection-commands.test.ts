@@ -7,7 +7,7 @@ import {
   type StubConnection,
   type StubServer,
 } from '../../test/compatibility/differential/stub-connection.ts'
-import { NIL_ARRAY } from '../kv/reply.ts'
+import { NIL_ARRAY } from '../state/keys/reply.ts'
 import { createCommandTable } from './command-table.ts'
 import { CONNECTION_COMMANDS } from './connection-commands.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'

@@ -2,7 +2,7 @@
 import type { Buffer } from 'node:buffer'
 import type { ByteString } from '../base/bytes.ts'
 import type { MemoryLeases } from '../base/memory-lease.ts'
-import type { Reply } from '../kv/reply.ts'
+import type { Reply } from '../state/keys/reply.ts'
 import type { BlockedCommand, BlockingRequest } from './blocking-request.ts'
 import type { CallHandlerFactory } from './call-handler.ts'
 import type { CommandTable, TableEntry } from './command-table.ts'

@@ -2,11 +2,17 @@
 
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import type { AtomicCommand, ClientCommand, DedupTag, ScriptCaller, WatchedKey } from '../kv/command.ts'
-import type { CommandInfo } from '../kv/command-info.ts'
-import { kvCommands } from '../kv/command-table.ts'
-import { carriedCommands } from '../kv/outbox/outbox-command.ts'
-import type { Reply } from '../kv/reply.ts'
+import type {
+  AtomicCommand,
+  ClientCommand,
+  DedupTag,
+  ScriptCaller,
+  WatchedKey,
+} from '../state/keys/command.ts'
+import type { CommandInfo } from '../state/keys/command-info.ts'
+import { kvCommands } from '../state/keys/command-table.ts'
+import { carriedCommands } from '../state/keys/outbox/outbox-command.ts'
+import type { Reply } from '../state/keys/reply.ts'
 
 export type ParsedCommand = {
   readonly kind: 'command'

@@ -5,7 +5,7 @@ import { encodeRequest } from '../../test/compatibility/differential/resp-reques
 import { connectStubbed, createStubServer } from '../../test/compatibility/differential/stub-connection.ts'
 import { storageError } from '../base/errors/errors.ts'
 import { type MemoryLeases, UNLIMITED_LEASES } from '../base/memory-lease.ts'
-import { OK } from '../kv/reply.ts'
+import { OK } from '../state/keys/reply.ts'
 import { HEARTBEAT } from './heartbeats.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'
 

@@ -5,9 +5,9 @@
  * The connection checks once per input chunk whether reads can be served synchronously. Once a request takes the slow path,
  * all later ones in the chunk do too, because it may be a write that they must see.
  */
-import type { KvCommand } from '../kv/command.ts'
-import type { Reply } from '../kv/reply.ts'
-import { isOutOfScope } from '../kv/slots/out-of-scope.ts'
+import type { KvCommand } from '../state/keys/command.ts'
+import type { Reply } from '../state/keys/reply.ts'
+import { isOutOfScope } from '../state/keys/slots/out-of-scope.ts'
 import { clientCommandOf, type ParsedCommand } from './data-request.ts'
 import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'

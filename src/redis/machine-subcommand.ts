@@ -3,7 +3,7 @@
  * its full name, `container|subcommand`.
  */
 import assert from 'node:assert/strict'
-import { kvCommands } from '../kv/command-table.ts'
+import { kvCommands } from '../state/keys/command-table.ts'
 import type { RedisCommandSpec } from './redis-command-spec.ts'
 
 export function machineSubcommand(name: string): RedisCommandSpec {

@@ -1,6 +1,6 @@
 /** Decides which requests CLIENT PAUSE delays. */
 import type { ByteString } from '../base/bytes.ts'
-import { needsLua } from '../kv/script/script-names.ts'
+import { needsLua } from '../state/keys/script/script-names.ts'
 import type { CommandTable } from './command-table.ts'
 import type { ServerFacts } from './server-facts.ts'
 

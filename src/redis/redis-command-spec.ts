@@ -2,8 +2,8 @@
 import type { ByteString } from '../base/bytes.ts'
 import { redisErrorLine } from '../base/errors/error-edges.ts'
 import { toStorageError } from '../base/errors/errors.ts'
-import type { CommandDocs, CommandFlag, CommandInfo } from '../kv/command-info.ts'
-import { error, type Reply } from '../kv/reply.ts'
+import type { CommandDocs, CommandFlag, CommandInfo } from '../state/keys/command-info.ts'
+import { error, type Reply } from '../state/keys/reply.ts'
 import type { RedisSession } from './redis-session.ts'
 import type { ServerFacts } from './server-facts.ts'
 

@@ -1,5 +1,5 @@
-import { kvCommands } from '../kv/command-table.ts'
-import { ScriptStep } from '../kv/script/script-commands.ts'
+import { kvCommands } from '../state/keys/command-table.ts'
+import { ScriptStep } from '../state/keys/script/script-commands.ts'
 import { type CommandTable, createCommandTable } from './command-table.ts'
 import { CLUSTER, STANDALONE_CLUSTER } from './commands/cluster.ts'
 import { CONNECTION_COMMANDS } from './connection-commands.ts'

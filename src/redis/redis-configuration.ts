@@ -7,8 +7,8 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import { DATABASE_COUNT } from '../kv/keyspace/databases.ts'
-import { parseInteger } from '../kv/numbers/integers.ts'
+import { DATABASE_COUNT } from '../state/keys/keyspace/databases.ts'
+import { parseInteger } from '../state/keys/numbers/integers.ts'
 import {
   formatNotificationFlags,
   NOTIFICATION_FLAGS_ERROR,

@@ -9,7 +9,7 @@ import {
   type StubConnection,
 } from '../../test/compatibility/differential/stub-connection.ts'
 import type { ByteString } from '../base/bytes.ts'
-import { OK, type Reply } from '../kv/reply.ts'
+import { OK, type Reply } from '../state/keys/reply.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'
 import { REQUESTS_PER_TURN } from './redis-connection.ts'
 import { encodeReply } from './resp/resp-encoder.ts'

@@ -1,6 +1,6 @@
 /** Error replies of the connection layer, with the exact texts of Redis 7, because clients match on them. */
 import type { ByteString } from '../base/bytes.ts'
-import { type ErrorReply, error } from '../kv/reply.ts'
+import { type ErrorReply, error } from '../state/keys/reply.ts'
 
 export const AUTHENTICATION_REQUIRED: ErrorReply = error('NOAUTH Authentication required.')
 export const WRONG_PASSWORD: ErrorReply = error(

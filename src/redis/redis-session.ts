@@ -1,9 +1,9 @@
 /** The state of a Redis connection between commands. It is local to the connection and lost with it. */
 
 import assert from 'node:assert/strict'
-import type { Principal } from '../auth/access.ts'
-import { DEFAULT_USER } from '../auth/model.ts'
 import type { ByteString } from '../base/bytes.ts'
+import type { Principal } from '../state/auth/access.ts'
+import { DEFAULT_USER } from '../state/auth/model.ts'
 import type { BlockedCommand } from './blocking-request.ts'
 import type { CatalogEntry } from './command-catalog.ts'
 import type { ExecutedCommand } from './monitoring/command-statistics.ts'

@@ -8,8 +8,8 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../base/bytes.ts'
-import type { Reply } from '../kv/reply.ts'
-import { estimateReplyBytes, replyBytes } from '../kv/reply-size.ts'
+import type { Reply } from '../state/keys/reply.ts'
+import { estimateReplyBytes, replyBytes } from '../state/keys/reply-size.ts'
 import { appendReply, chunksOf, encodeScalar, isLarge, type RespVersion } from './resp/resp-encoder.ts'
 
 /** Output is flushed early at this size, so that large replies never form one huge string. */

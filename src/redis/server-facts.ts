@@ -3,12 +3,12 @@
  * fake it. All calls are synchronous and cheap.
  */
 
-import type { Access } from '../auth/access.ts'
 import type { ByteString } from '../base/bytes.ts'
 import type { StorageError } from '../base/errors/errors.ts'
 import type { FenceNotice } from '../base/node-fence.ts'
-import type { DatabaseCounts } from '../kv/keyspace/key-counts.ts'
-import type { ErrorReply, Reply } from '../kv/reply.ts'
+import type { Access } from '../state/auth/access.ts'
+import type { DatabaseCounts } from '../state/keys/keyspace/key-counts.ts'
+import type { ErrorReply, Reply } from '../state/keys/reply.ts'
 import type { AclLog } from './acl/acl-log.ts'
 import type { ClientPause, PauseMode } from './client-pause.ts'
 import type { ClusterView } from './cluster-view.ts'

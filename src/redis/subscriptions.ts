@@ -1,7 +1,7 @@
 /** The channels and patterns that a node's clients subscribe to, and the delivery of messages to those clients. */
 import type { ByteString } from '../base/bytes.ts'
-import { matchesGlob } from '../kv/keyspace/glob.ts'
-import { type ErrorReply, error } from '../kv/reply.ts'
+import { matchesGlob } from '../state/keys/keyspace/glob.ts'
+import { type ErrorReply, error } from '../state/keys/reply.ts'
 import { encodePush, type RespVersion } from './resp/resp-encoder.ts'
 
 export const SUBSCRIPTION_KINDS = ['channel', 'pattern', 'shard'] as const

@@ -14,15 +14,12 @@ import {
   storedBatch,
   where,
 } from '../../test/support/collections/hosted-shard.ts'
-import { encodeRecordBatch, extractBatch } from '../collections/record-batch.ts'
-import { DataType } from '../collections/schema.ts'
-import { parseShardId, shardId, u64Bytes } from '../collections/shard/shard-records.ts'
-import { joinHits } from '../server/collections/merge-replies.ts'
-import {
-  formatIndexFile,
-  hexOfShard,
-} from '../server/collections/view-host/vector-indexes/index-file-name.ts'
-import type { Hits } from '../server/collections/view-messages.ts'
+import { joinHits } from '../server/tables/merge-replies.ts'
+import { formatIndexFile, hexOfShard } from '../server/views/vector-indexes/index-file-name.ts'
+import type { Hits } from '../server/views/view-messages.ts'
+import { encodeRecordBatch, extractBatch } from '../state/tables/record-batch.ts'
+import { DataType } from '../state/tables/schema.ts'
+import { parseShardId, shardId, u64Bytes } from '../state/tables/shard/shard-records.ts'
 import { ThreadViews } from './collections-thread.ts'
 
 function nameOf(collection: number): string {

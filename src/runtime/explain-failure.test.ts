@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { storageError } from '../base/errors/errors.ts'
-import { renderError } from '../cli/report-error.ts'
+import { renderError } from '../cli-support/report-error.ts'
 import { DiskFault } from '../env/disk.ts'
 import { NetworkFault } from '../env/network.ts'
 import { explainDirectory, explainFailure } from './explain-failure.ts'

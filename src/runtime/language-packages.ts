@@ -6,9 +6,9 @@ import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import type * as JiebaPackage from '@node-rs/jieba'
-import { LANGUAGES, STOP_LIST_NAMES } from '../collections/text/analyzer-names.ts'
-import type { LanguageLoaders } from '../collections/text/language-libraries.ts'
 import { nativeCall } from '../env-node/exit-gate.ts'
+import { LANGUAGES, STOP_LIST_NAMES } from '../state/tables/text/analyzer-names.ts'
+import type { LanguageLoaders } from '../state/tables/text/language-libraries.ts'
 
 type SnowballBinding = {
   readonly initSync: (source: { readonly module: Uint8Array }) => unknown

@@ -5,8 +5,8 @@ import type { GrpcListener } from '../env-node/grpc/grpc-server.ts'
 import type { GrpcService } from '../env-node/grpc/grpc-service.ts'
 import type { PortLimiter } from '../env-node/limits/client-limits.ts'
 import type { TlsGate } from '../env-node/network/tls-gate.ts'
-import type { EraftServices } from '../server/eraft/eraft-services.ts'
-import { Err } from '../server/eraft/messages.ts'
+import type { EraftServices } from '../server/gateway/eraft/eraft-services.ts'
+import { Err } from '../server/gateway/eraft/messages.ts'
 import type { OptionValues } from './options/option-table.ts'
 
 const PROTOCOLS = new URL('../../protocols/', import.meta.url)

@@ -2,7 +2,6 @@
 
 import { fileURLToPath } from 'node:url'
 import { storageError } from '../base/errors/errors.ts'
-import { PermissionDenied } from '../collections/request/request-error.ts'
 import type { Logger } from '../env/logger.ts'
 import type { Address } from '../env/network.ts'
 import type { GrpcService } from '../env-node/grpc/grpc-service.ts'
@@ -11,7 +10,8 @@ import { lazyImport } from '../env-node/lazy-import.ts'
 import { ClientLimits, type PortLimiter } from '../env-node/limits/client-limits.ts'
 import { type Endpoint, listenShared, type SharedPort } from '../env-node/network/shared-port.ts'
 import type { TlsGate } from '../env-node/network/tls-gate.ts'
-import type { MilvusService } from '../server/collections/milvus/milvus-service.ts'
+import type { MilvusService } from '../server/gateway/milvus/milvus-service.ts'
+import { PermissionDenied } from '../state/tables/request/request-error.ts'
 
 const SERVING = 1
 const NOT_SERVING = 2

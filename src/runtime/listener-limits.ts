@@ -5,7 +5,7 @@ import { nodeMemory } from '../env-node/available-memory.ts'
 import { ClientLimits, type LimitHooks, type PortLimiter } from '../env-node/limits/client-limits.ts'
 import { LIMIT_DEFAULTS, LIMIT_NAMES, type PortName } from '../env-node/limits/limit-settings.ts'
 import { clientThreshold, measureOpenFiles } from '../env-node/limits/open-files.ts'
-import type { Metric } from '../server/monitoring/metrics-text.ts'
+import type { Metric } from '../server/common/metrics-text.ts'
 import type { OptionValues } from './options/option-table.ts'
 
 const MEMORY_SHARE = 1 / 4

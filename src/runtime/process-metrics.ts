@@ -3,7 +3,7 @@
 import type { EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import { droppedLogLines } from '../env-node/logging/log-sink.ts'
 import { processMemory } from '../env-node/process-memory.ts'
-import type { Metric } from '../server/monitoring/metrics-text.ts'
+import type { Metric } from '../server/common/metrics-text.ts'
 
 const MS_PER_SECOND = 1_000
 

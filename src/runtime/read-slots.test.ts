@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeColumn, makeField } from '../../test/support/collections/arbitrary-rows.ts'
-import { DataType } from '../collections/schema.ts'
-import type { ViewReply, ViewRequest } from '../server/collections/view-messages.ts'
+import type { ViewReply, ViewRequest } from '../server/views/view-messages.ts'
+import { DataType } from '../state/tables/schema.ts'
 import { ReadSlots } from './read-slots.ts'
 
 const choice = { expression: 'name == "é\u{1F600}\uD800"', values: new Map(), partitions: null }

@@ -6,8 +6,8 @@
  * Failure model: a call that throws, or that does not finish in time, fails the scan.
  */
 import assert from 'node:assert/strict'
-import { type KernelCall, SCAN_FUNCTIONS } from '../collections/distance/parallel-scan.ts'
-import { type Kernel, LANE_COUNT } from '../collections/distance/region.ts'
+import { type KernelCall, SCAN_FUNCTIONS } from '../state/tables/distance/parallel-scan.ts'
+import { type Kernel, LANE_COUNT } from '../state/tables/distance/region.ts'
 
 const UNCLAIMED = 0
 const UNFINISHED = 1

@@ -5,10 +5,10 @@
  * Failure model: a thread that fails is logged and fails the scan that it worked on. Later scans use the remaining threads.
  */
 import { Worker } from 'node:worker_threads'
-import type { KernelCall, ScanPool } from '../collections/distance/parallel-scan.ts'
-import type { Region } from '../collections/distance/region.ts'
 import type { Logger } from '../env/logger.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
+import type { KernelCall, ScanPool } from '../state/tables/distance/parallel-scan.ts'
+import type { Region } from '../state/tables/distance/region.ts'
 import { ScanQueue } from './scan-queue.ts'
 
 const IDLE_MS = 30_000

@@ -1,8 +1,8 @@
 /** A thread of the scan pool (scan-threads.ts). It never returns to its event loop; its owner terminates it. */
 import assert from 'node:assert/strict'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
-import { createKernel, type Kernel, setNativePass } from '../collections/distance/region.ts'
 import { nativeKernels } from '../env-node/vector-index/native-kernels.ts'
+import { createKernel, type Kernel, setNativePass } from '../state/tables/distance/region.ts'
 import { ScanQueue } from './scan-queue.ts'
 
 const port = parentPort ?? assert.fail('this module runs in a worker thread')

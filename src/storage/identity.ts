@@ -23,7 +23,7 @@ export const IDENTITY_FORMAT = FORMAT_VERSIONS.identity
 const TEMPORARY_FILE = 'identity.tmp'
 /** The identity of a node that is being restored from a backup: `restored-identity.ts`. */
 export const RESTORING_FILE = 'identity.restoring'
-/** Relates the directory to a backup location: `server/handover/directory-marker.ts`. */
+/** Relates the directory to a backup location: `server/backup/restore/directory-marker.ts`. */
 export const WRITER_MARKER_FILE = 'writer.json'
 const IDENTITY_BYTES_MAX = 4_096
 const HEX_32_PATTERN = /^[0-9a-f]{32}$/

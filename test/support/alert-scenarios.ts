@@ -5,7 +5,7 @@
  * The metric has its `good` value for two minutes, `bad` for eight, `nearlyGood` for two, and `good` again for two.
  */
 import assert from 'node:assert/strict'
-import type { Labels, Metric } from '../../src/server/monitoring/metrics-text.ts'
+import type { Labels, Metric } from '../../src/server/common/metrics-text.ts'
 
 export type AlertScenario = {
   readonly alert: string

@@ -6,10 +6,10 @@ import { makeGroupId } from '../../src/base/ids.ts'
 import { EntryKind, makeLogIndex, makeTerm } from '../../src/base/log-entry.ts'
 import type { Compression } from '../../src/env/compression.ts'
 import type { ObjectStore } from '../../src/env/object-store.ts'
-import { Archive } from '../../src/storage/archive/archive.ts'
-import { encodeBody } from '../../src/storage/archive/archive-body.ts'
-import { archiveObject, overflowObject, packObject } from '../../src/storage/archive/archive-object.ts'
-import type { BackupKey } from '../../src/storage/objects/backup-key.ts'
+import { Archive } from '../../src/server/backup/format/archive.ts'
+import { encodeBody } from '../../src/server/backup/format/archive-body.ts'
+import { archiveObject, overflowObject, packObject } from '../../src/server/backup/format/archive-object.ts'
+import type { BackupKey } from '../../src/server/backup/objects/backup-key.ts'
 
 type BuiltArchive = {
   readonly bucket: ReturnType<typeof createSimObjectStore>

@@ -2,16 +2,16 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { KeyValue } from '../../src/base/machine.ts'
-import { decodeCollections, encodeRecord } from '../../src/collections/catalog/catalog-records.ts'
-import type { CollectionsChange } from '../../src/collections/catalog/change.ts'
-import type { Collections } from '../../src/collections/catalog/collections.ts'
-import type { Field } from '../../src/collections/schema.ts'
+import { type ControlRouter } from '../../src/server/routing/routers.ts'
 import {
   type ControlCommand,
   type ControlReply,
   createControlMachine,
-} from '../../src/server/control/control-machine.ts'
-import { type ControlRouter } from '../../src/server/routing/routers.ts'
+} from '../../src/state/machines/control-machine.ts'
+import { decodeCollections, encodeRecord } from '../../src/state/tables/catalog/catalog-records.ts'
+import type { CollectionsChange } from '../../src/state/tables/catalog/change.ts'
+import type { Collections } from '../../src/state/tables/catalog/collections.ts'
+import type { Field } from '../../src/state/tables/schema.ts'
 
 export class ControlState {
   machineVersion: number

@@ -4,10 +4,10 @@
  */
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { Context } from '../../src/base/machine.ts'
-import type { DedupTag, KvCommand, MaintenanceCommand, WatchedKey } from '../../src/kv/command.ts'
-import { kvCommands } from '../../src/kv/command-table.ts'
-import { createKvMachine, KV_MACHINE_VERSION, type KvMachineOptions } from '../../src/kv/machine.ts'
-import type { Reply } from '../../src/kv/reply.ts'
+import type { DedupTag, KvCommand, MaintenanceCommand, WatchedKey } from '../../src/state/keys/command.ts'
+import { kvCommands } from '../../src/state/keys/command-table.ts'
+import { createKvMachine, KV_MACHINE_VERSION, type KvMachineOptions } from '../../src/state/keys/machine.ts'
+import type { Reply } from '../../src/state/keys/reply.ts'
 import { createMachineHost, type MachineHost, type MachineHostOptions } from './machine-host.ts'
 
 export const TEST_START_MS = 1_700_000_000_000

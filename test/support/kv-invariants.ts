@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { KeyValue } from '../../src/base/machine.ts'
-import { hashKey, slotOf } from '../../src/kv/slot.ts'
+import { hashKey, slotOf } from '../../src/state/keys/slot.ts'
 import { checkCollection, checkFieldExpiries, uint } from './collection-invariants.ts'
 
 function databaseOf(key: ByteString): number {

@@ -2,8 +2,8 @@
  * A minimal reference model of Redis data, to compare the key state machine with. It has no records, indexes or fetch
  * rounds, and deletes expired keys on access.
  */
-import type { Reply } from '../../src/kv/reply.ts'
-import { error, OK } from '../../src/kv/reply.ts'
+import type { Reply } from '../../src/state/keys/reply.ts'
+import { error, OK } from '../../src/state/keys/reply.ts'
 
 type Value = { data: string | Map<string, string>; expireMs: number | null }
 

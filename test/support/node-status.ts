@@ -7,11 +7,9 @@ import { createScheduler } from '../../sim/world/scheduler.ts'
 import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../../src/base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../src/base/log-entry.ts'
-import { NO_SNAPSHOTS } from '../../src/collections/snapshot/snapshot-state.ts'
-import { missingPasswordMetric } from '../../src/server/access/missing-password.ts'
-import { outboxMetric } from '../../src/server/collections/outbox/outbox-sweeper.ts'
-import { snapshotMetrics } from '../../src/server/collections/snapshots/snapshot-metrics.ts'
-import { createMeasurements, type Measurements } from '../../src/server/monitoring/measurements.ts'
+import { snapshotMetrics } from '../../src/server/backup/snapshots/snapshot-metrics.ts'
+import { createMeasurements, type Measurements } from '../../src/server/common/measurements.ts'
+import { missingPasswordMetric } from '../../src/server/control/access/missing-password.ts'
 import { NodeMonitor } from '../../src/server/monitoring/node-monitor.ts'
 import type {
   GroupStatus,
@@ -21,6 +19,8 @@ import type {
 } from '../../src/server/monitoring/node-status.ts'
 import { queueMetrics } from '../../src/server/monitoring/queue-monitor.ts'
 import type { ReplicaRecoveryStatus } from '../../src/server/monitoring/recovery-progress.ts'
+import { outboxMetric } from '../../src/server/tables/outbox/outbox-sweeper.ts'
+import { NO_SNAPSHOTS } from '../../src/state/tables/snapshot/snapshot-state.ts'
 
 export const N1 = makeNodeId('n1')
 

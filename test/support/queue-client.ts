@@ -1,5 +1,5 @@
 /** A test client for the commands of one queue, on the state machine alone. */
-import type { MapReply, Reply } from '../../src/kv/reply.ts'
+import type { MapReply, Reply } from '../../src/state/keys/reply.ts'
 import { createKvClient, type KvClient } from './kv-client.ts'
 
 type Job = [

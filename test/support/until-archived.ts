@@ -1,6 +1,6 @@
 /** Waits for the log archive of a real node. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { BackupStatus } from '../../src/server/backup/backup-status.ts'
+import type { BackupStatus } from '../../src/server/backup/service/backup-status.ts'
 import { connectResp } from '../faults/nemesis/resp-connection.ts'
 import { readEndpointsJson } from '../integration/holdfast-process.ts'
 

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict'
 import { writeFile } from 'node:fs/promises'
 import { fileURLToPath } from 'node:url'
 import { Command, Help, type Option } from 'commander'
-import { withNodeFlags } from '../../src/cli/commands/node-flags.ts'
 import { makeProgram } from '../../src/cli/program.ts'
+import { withNodeFlags } from '../../src/cli-support/node-flags.ts'
 
 export const CLI_REFERENCE_PATH: string = fileURLToPath(
   new URL('../../docs/reference/cli.md', import.meta.url),

@@ -5,11 +5,11 @@
 import { writeFile } from 'node:fs/promises'
 import { fileURLToPath } from 'node:url'
 import { REDIS_VERSION } from '../../src/base/version.ts'
-import type { CommandInfo } from '../../src/kv/command-info.ts'
 import { categoriesOf } from '../../src/redis/acl/categories.ts'
 import { PRIVILEGES } from '../../src/redis/acl/command-privileges.ts'
 import type { CatalogEntry } from '../../src/redis/command-catalog.ts'
 import { REDIS_COMMANDS } from '../../src/redis/redis-commands.ts'
+import type { CommandInfo } from '../../src/state/keys/command-info.ts'
 
 export const COMMAND_REFERENCE_PATH = fileURLToPath(
   new URL('../../docs/reference/commands.md', import.meta.url),

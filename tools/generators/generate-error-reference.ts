@@ -13,7 +13,6 @@ import {
   explainCode,
 } from '../../src/base/errors/error-catalogue.ts'
 import { ERROR_TYPES, TYPE_ADVICE } from '../../src/base/errors/error-row.ts'
-import { inLibraryTerms } from '../../src/collections/request/library-wording.ts'
 import {
   GRPC_ERRORS,
   GRPC_NAMES,
@@ -21,6 +20,7 @@ import {
   HTTP_ERRORS,
   SERVICE_ERRORS,
 } from '../../src/env-node/object-store/service-error-table.ts'
+import { inLibraryTerms } from '../../src/state/tables/request/library-wording.ts'
 import { PROJECT_ROOT } from '../source-files.ts'
 
 export const ERROR_REFERENCE = 'docs/reference/errors.md'

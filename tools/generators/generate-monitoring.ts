@@ -10,10 +10,10 @@ import { ClientLimits } from '../../src/env-node/limits/client-limits.ts'
 import { listenerMetrics } from '../../src/runtime/listener-limits.ts'
 import { showThreshold } from '../../src/runtime/options/alert-thresholds-kind.ts'
 import { makeProcessMetrics } from '../../src/runtime/process-metrics.ts'
-import type { AlertRule } from '../../src/server/alerts/alert-rule.ts'
-import { ALERT_RULES } from '../../src/server/alerts/alert-rules.ts'
-import { limitOf } from '../../src/server/alerts/alert-thresholds.ts'
-import type { Metric } from '../../src/server/monitoring/metrics-text.ts'
+import type { Metric } from '../../src/server/common/metrics-text.ts'
+import type { AlertRule } from '../../src/server/monitoring/alerts/alert-rule.ts'
+import { ALERT_RULES } from '../../src/server/monitoring/alerts/alert-rules.ts'
+import { limitOf } from '../../src/server/monitoring/alerts/alert-thresholds.ts'
 import { nodeWith, RECOVERY, STATUS } from '../../test/support/node-status.ts'
 import { PROJECT_ROOT } from '../source-files.ts'
 import { GRAFANA_DASHBOARD, renderGrafanaDashboard } from './grafana-dashboard.ts'
@@ -42,7 +42,7 @@ export function allMetrics(): readonly Metric[] {
 export function renderMonitoringReference(): string {
   return `# Alerts and metrics
 
-<!-- Written by \`npm run generate\` from src/server/alerts/alert-rules.ts and the metrics themselves. Do not edit. -->
+<!-- Written by \`npm run generate\` from src/server/monitoring/alerts/alert-rules.ts and the metrics themselves. Do not edit. -->
 
 For setup, see [Monitoring](../operations/monitoring.md).
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { METHODS } from '../../src/server/collections/milvus/method-table.ts'
-import { EXTENSION_METHODS } from '../../src/server/collections/milvus/row-ids.ts'
-import { METHOD_PRIVILEGES } from '../../src/server/collections/service/method-privileges.ts'
+import { METHODS } from '../../src/server/gateway/milvus/method-table.ts'
+import { EXTENSION_METHODS } from '../../src/server/gateway/milvus/row-ids.ts'
+import { METHOD_PRIVILEGES } from '../../src/server/tables/service/method-privileges.ts'
 import { PAGE, renderPrivilegesPage } from './generate-privilege-reference.ts'
 
 test('every method has a declared privilege', () => {

@@ -6,9 +6,9 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { describe, it } from 'node:test'
 import { stringify } from 'yaml'
-import { metricsOf } from '../../src/server/alerts/alert-rule.ts'
-import { ALERT_RULES } from '../../src/server/alerts/alert-rules.ts'
-import { renderMetrics } from '../../src/server/monitoring/metrics-text.ts'
+import { renderMetrics } from '../../src/server/common/metrics-text.ts'
+import { metricsOf } from '../../src/server/monitoring/alerts/alert-rule.ts'
+import { ALERT_RULES } from '../../src/server/monitoring/alerts/alert-rules.ts'
 import {
   ALERT_SCENARIOS,
   type AlertScenario,

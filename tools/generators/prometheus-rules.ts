@@ -3,13 +3,13 @@
  * the same alerts as a node.
  */
 import { stringify } from 'yaml'
-import type { AlertRule, AlertValue } from '../../src/server/alerts/alert-rule.ts'
-import { ALERT_RULES } from '../../src/server/alerts/alert-rules.ts'
+import type { AlertRule, AlertValue } from '../../src/server/monitoring/alerts/alert-rule.ts'
+import { ALERT_RULES } from '../../src/server/monitoring/alerts/alert-rules.ts'
 
 export const PROMETHEUS_RULES = 'deploy/prometheus/holdfast-alerts.yml'
 
 const HEADING = `# Alerts of Holdfast for Prometheus 2.x and 3.x; docs/operations/monitoring.md says how to use them.
-# Written by \`npm run generate\` from src/server/alerts/alert-rules.ts: change that, not this.
+# Written by \`npm run generate\` from src/server/monitoring/alerts/alert-rules.ts: change that, not this.
 `
 
 export function renderPrometheusRules(): string {

@@ -4,9 +4,9 @@
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { slotOf } from '../../../src/kv/slot.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/common/group-options.ts'
 import type { ScanOutcome } from '../../../src/replica/state/filter-scanner.ts'
+import { slotOf } from '../../../src/state/keys/slot.ts'
 import { startScenario } from '../../cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../cluster/scenario-client.ts'
 import type { SimNode } from '../../cluster/sim-node.ts'

@@ -4,8 +4,8 @@ import { test } from 'node:test'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import { createSimCluster, formCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import { PEER_PORT, type SimNode, type SimProgram } from '../../../sim/cluster/sim-node.ts'
-import { startNode } from '../../../src/server/node.ts'
-import type { NodeOptions } from '../../../src/server/node-options.ts'
+import { startNode } from '../../../src/server/node/node.ts'
+import type { NodeOptions } from '../../../src/server/node/node-options.ts'
 
 const MEMBERS = ['n1', 'n2', 'n3'].map((host) => ({ host, port: PEER_PORT }))
 const WITH_JOIN = { formerPeerWaitMs: 600 }

@@ -1,7 +1,7 @@
 /** `HOLDFAST.PLACEMENT COPYRATE` sets one limit for every node, including those that restart or join later. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { CopyRateStatus } from '../../../src/cluster/copy-rate.ts'
+import type { CopyRateStatus } from '../../../src/state/cluster/copy-rate.ts'
 import { startScenario } from '../../cluster/scenario.ts'
 import type { SimNode } from '../../cluster/sim-node.ts'
 import { createSimRandom } from '../../world/random.ts'

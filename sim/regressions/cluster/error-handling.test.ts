@@ -13,10 +13,10 @@ import {
   makeEngineKeys,
   metaEpochs,
 } from '../../../src/replica/state/engine-records.ts'
-import { makeMachines } from '../../../src/server/machines.ts'
-import { renderMetrics } from '../../../src/server/monitoring/metrics-text.ts'
-import { startNode } from '../../../src/server/node.ts'
-import type { RunningNode } from '../../../src/server/node-options.ts'
+import { renderMetrics } from '../../../src/server/common/metrics-text.ts'
+import { startNode } from '../../../src/server/node/node.ts'
+import type { RunningNode } from '../../../src/server/node/node-options.ts'
+import { makeMachines } from '../../../src/server/routing/machines.ts'
 import { createMemoryEngineStore } from '../../disk/memory-engine.ts'
 
 const TIMING = { heartbeatMs: 200, electionTimeoutMs: 1_000 }

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimClusterOptions } from '../../../sim/cluster/sim-cluster.ts'
 import type { SimNode, SimProgram } from '../../../sim/cluster/sim-node.ts'
-import { examine } from '../../../src/server/diagnosis/examine.ts'
+import { examine } from '../../../src/server/monitoring/diagnosis/examine.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
-import { startNode } from '../../../src/server/node.ts'
+import { startNode } from '../../../src/server/node/node.ts'
 
 /** Runs a node without the Raft checker, which rejects a replica that forgets its log or belongs to another cluster. */
 export const UNCHECKED: SimProgram = ({ makeRaft: _checked, ...world }, options) => startNode(world, options)

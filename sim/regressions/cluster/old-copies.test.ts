@@ -5,7 +5,7 @@ import { test } from 'node:test'
 import type { DiskCopy, SimNode } from '../../../sim/cluster/sim-node.ts'
 import { toStorageError } from '../../../src/base/errors/errors.ts'
 import { makeNodeId } from '../../../src/base/ids.ts'
-import { REBUILD_FILE, successorOf } from '../../../src/server/discovery/rebuild-record.ts'
+import { REBUILD_FILE, successorOf } from '../../../src/server/placement/discovery/rebuild-record.ts'
 import { decodeIdentity, encodeIdentity, IDENTITY_FILE } from '../../../src/storage/identity.ts'
 import {
   begin,

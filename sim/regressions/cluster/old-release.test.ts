@@ -14,8 +14,8 @@ import { toStorageError } from '../../../src/base/errors/errors.ts'
 import { CLUSTER_VERSION_MAX as CURRENT } from '../../../src/base/format-versions.ts'
 import { CONTROL_GROUP, type GroupId, makeGroupId } from '../../../src/base/ids.ts'
 import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../../src/replica/common/group-options.ts'
-import { startNode } from '../../../src/server/node.ts'
-import { forceNewCluster } from '../../../src/server/quorum-loss/force-new-cluster.ts'
+import { startNode } from '../../../src/server/node/node.ts'
+import { forceNewCluster } from '../../../src/server/placement/quorum-loss/force-new-cluster.ts'
 
 const KEYS = makeGroupId(1)
 const TIMEOUT_MS = 30_000

@@ -6,10 +6,10 @@ import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-c
 import type { SimClusterOptions } from '../../../sim/cluster/sim-cluster.ts'
 import { PEER_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
 import { makeNodeId } from '../../../src/base/ids.ts'
-import { BALANCE_DEFAULTS } from '../../../src/server/balance/balance-options.ts'
-import { findStopBlockers } from '../../../src/server/diagnosis/stop-blockers.ts'
-import { findNotReady } from '../../../src/server/http/http-routes.ts'
+import { findStopBlockers } from '../../../src/server/monitoring/diagnosis/stop-blockers.ts'
+import { findNotReady } from '../../../src/server/monitoring/http/http-routes.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
+import { BALANCE_DEFAULTS } from '../../../src/server/placement/balance/balance-options.ts'
 import { checkReady, voterCommitsOf } from '../../faults/rolling-restart.ts'
 import { sendPlacement } from './operator.ts'
 

@@ -13,7 +13,7 @@ import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { missingAt, NumberedWriter } from '../../../sim/workloads/numbered-writer.ts'
 import { driveUntilSettled } from '../../../sim/world/drive.ts'
 import { DEFAULT_GROUP_OPTIONS } from '../../../src/replica/common/group-options.ts'
-import type { RunningNode } from '../../../src/server/node-options.ts'
+import type { RunningNode } from '../../../src/server/node/node-options.ts'
 import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 import {
   createRequest,

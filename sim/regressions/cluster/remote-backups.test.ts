@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { GeneratedSource } from '../../../src/replica/stream/generated-source.ts'
-import { partOf } from '../../../src/server/backup/state-codec.ts'
+import { partOf } from '../../../src/server/backup/freeze/state-codec.ts'
 import { startScenarioOn } from '../../cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../cluster/scenario-client.ts'
 import { createSimCluster, type SimClusterOptions } from '../../cluster/sim-cluster.ts'

@@ -1,7 +1,7 @@
 /** Nodes whose apply keeps stalling. Leadership and readiness change only if another node does better. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { findNotReady } from '../../../src/server/http/http-routes.ts'
+import { findNotReady } from '../../../src/server/monitoring/http/http-routes.ts'
 import { startScenario } from '../../cluster/scenario.ts'
 import { connectScenarioClient, leaderOf } from '../../cluster/scenario-client.ts'
 import type { SimNode } from '../../cluster/sim-node.ts'

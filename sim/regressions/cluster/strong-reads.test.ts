@@ -5,11 +5,11 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
-import { DataType } from '../../../src/collections/schema.ts'
-import { slotOf } from '../../../src/kv/slot.ts'
-import { CollectionCatalog } from '../../../src/server/collections/collection-catalog.ts'
-import { ShardReader } from '../../../src/server/collections/shard-reader.ts'
-import type { RunningNode } from '../../../src/server/node-options.ts'
+import type { RunningNode } from '../../../src/server/node/node-options.ts'
+import { CollectionCatalog } from '../../../src/server/tables/collection-catalog.ts'
+import { ShardReader } from '../../../src/server/tables/shard-reader.ts'
+import { slotOf } from '../../../src/state/keys/slot.ts'
+import { DataType } from '../../../src/state/tables/schema.ts'
 import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
 import {
   createRequest,

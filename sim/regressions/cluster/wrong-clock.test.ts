@@ -10,7 +10,7 @@ import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 import { CONTROL_GROUP } from '../../../src/base/ids.ts'
 import { sleep } from '../../../src/env/clock.ts'
-import { startNode } from '../../../src/server/node.ts'
+import { startNode } from '../../../src/server/node/node.ts'
 import { startScenarioOn } from '../../cluster/scenario.ts'
 import { createSimCluster } from '../../cluster/sim-cluster.ts'
 

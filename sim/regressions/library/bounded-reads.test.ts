@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { StorageError } from '../../../src/base/errors/errors.ts'
-import { ConsistencyLevel } from '../../../src/collections/request/read-plans.ts'
+import { ConsistencyLevel } from '../../../src/state/tables/request/read-plans.ts'
 import { countRequest, queryRequest } from '../../workloads/rows/row-messages.ts'
 import { runConnected } from './connect-scenario.ts'
 

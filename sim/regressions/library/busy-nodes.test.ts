@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { inspect } from 'node:util'
 import type { Collection } from '../../../src/api/api.ts'
-import { DECLINED } from '../../../src/server/collections/view-messages.ts'
+import { DECLINED } from '../../../src/server/views/view-messages.ts'
 import type { SimNode } from '../../cluster/sim-node.ts'
 import { runConnected } from './connect-scenario.ts'
 

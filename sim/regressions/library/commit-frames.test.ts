@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import type { AtomicOperation } from '../../../src/api/atomic-types.ts'
 import { increment } from '../../../src/api/increment.ts'
-import type { CommitRequest } from '../../../src/server/collections/commits/commit-request.ts'
+import type { CommitRequest } from '../../../src/server/tables/commits/commit-request.ts'
 import type { SimCluster } from '../../cluster/sim-cluster.ts'
 import { runConnected } from './connect-scenario.ts'
 

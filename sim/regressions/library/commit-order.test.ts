@@ -5,7 +5,7 @@ import { createExecutor } from '../../../src/api/operations/executor.ts'
 import type { NodeOperations } from '../../../src/api/operations/table.ts'
 import { sendInFrames } from '../../../src/library/commits/frames.ts'
 import type { NodeTransport } from '../../../src/library/transport.ts'
-import type { RunningNode } from '../../../src/server/node-options.ts'
+import type { RunningNode } from '../../../src/server/node/node-options.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const ROWS = { dimension: 2, schema: { version: 'integer' } } as const

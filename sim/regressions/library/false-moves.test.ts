@@ -5,7 +5,7 @@ import { inspect } from 'node:util'
 import type { Collection, Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import { RespConnection } from '../../../src/client/resp-connection.ts'
-import { DECLINED } from '../../../src/server/collections/view-messages.ts'
+import { DECLINED } from '../../../src/server/views/view-messages.ts'
 import type { LinkConditions } from '../../network/network-link.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { setLanguageLoaders } from '../../../src/collections/text/language-libraries.ts'
 import { LANGUAGE_PACKAGES } from '../../../src/runtime/language-packages.ts'
+import { setLanguageLoaders } from '../../../src/state/tables/text/language-libraries.ts'
 import { runConnected } from './connect-scenario.ts'
 
 test('a library that fails to load fails only the calls that analyze text with it', () =>

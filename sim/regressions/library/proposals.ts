@@ -4,9 +4,9 @@
  * functions let a scenario write through such a queue.
  */
 import type { TestContext } from 'node:test'
-import { CommitQueue } from '../../../src/server/collections/queue/commit-queue.ts'
-import { ShardStates } from '../../../src/server/collections/queue/shard-states.ts'
-import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
+import { CommitQueue } from '../../../src/server/tables/queue/commit-queue.ts'
+import { ShardStates } from '../../../src/server/tables/queue/shard-states.ts'
+import { ShardRouter } from '../../../src/server/tables/shard-router.ts'
 
 type Methods = Record<string, (...args: unknown[]) => Promise<unknown>>
 

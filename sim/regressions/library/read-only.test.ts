@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database, ReadOnlyTransaction } from '../../../src/api/api.ts'
-import { encodeScope, NO_PEER } from '../../../src/kv/slots/scope.ts'
 import { Group } from '../../../src/replica/group/group.ts'
 import { StateStore } from '../../../src/replica/state/state-store.ts'
-import { LoadQueue } from '../../../src/server/collections/feeds/load-queue.ts'
-import { ViewPins } from '../../../src/server/collections/view-host/view-pins.ts'
+import { LoadQueue } from '../../../src/server/tables/feeds/load-queue.ts'
+import { ViewPins } from '../../../src/server/views/view-pins.ts'
+import { encodeScope, NO_PEER } from '../../../src/state/keys/slots/scope.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }

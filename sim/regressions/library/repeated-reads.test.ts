@@ -1,7 +1,7 @@
 /** When a commit repeats the reads of its transaction, and that equal rows then have equal digests. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ShardView } from '../../../src/collections/view/shard-view.ts'
+import { ShardView } from '../../../src/state/tables/view/shard-view.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const TABLE = { schema: { n: 'integer', note: 'string?' } } as const

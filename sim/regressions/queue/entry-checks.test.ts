@@ -4,13 +4,23 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Transaction } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
-import { REQUEST_ID_HEADER } from '../../../src/server/collections/commits/request-tags.ts'
-import { CommitQueues } from '../../../src/server/collections/queue/commit-queues.ts'
-import { ShardRouter } from '../../../src/server/collections/shard-router.ts'
+import { REQUEST_ID_HEADER } from '../../../src/server/tables/commits/request-tags.ts'
+import { CommitQueues } from '../../../src/server/tables/queue/commit-queues.ts'
+import { ShardRouter } from '../../../src/server/tables/shard-router.ts'
 import { deleteWhereRequest, integersRequest, readKeysReply } from '../../workloads/rows/row-messages.ts'
 import { type ConnectScenario, runConnected } from '../library/connect-scenario.ts'
 import { intercept } from '../library/intercept.ts'
-import { COUNTERS, callMilvus, DATA, deposeUnnoticed, inOneRound, moveLeader, nodeAt, STABLE, watchCommits } from './queue-scenario.ts'
+import {
+  COUNTERS,
+  callMilvus,
+  DATA,
+  deposeUnnoticed,
+  inOneRound,
+  moveLeader,
+  nodeAt,
+  STABLE,
+  watchCommits,
+} from './queue-scenario.ts'
 
 const CLUSTER = { seed: 'checks', nodes: 3, node: STABLE }
 const SINGLE = { seed: 'checks', nodes: 1 }
@@ -93,14 +103,24 @@ test('a retry that shares a command with other frames, or with its original, app
     const rows = await (await scenario.connect()).tables.create('rows', { ...COUNTERS, id: 'auto' })
     const insert = (n: number) => async () => {
       const headers = { [REQUEST_ID_HEADER]: `request ${n}` }
-      return readKeysReply((await callMilvus(nodeAt(scenario, 'n1'), 'Insert', integersRequest('rows', { n }), headers)) as never)
+      return readKeysReply(
+        (await callMilvus(
+          nodeAt(scenario, 'n1'),
+          'Insert',
+          integersRequest('rows', { n }),
+          headers,
+        )) as never,
+      )
     }
     const [first, second] = await inOneRound(t, insert(1), insert(2))
     assert.deepEqual((await inOneRound(t, insert(3), insert(1)))[1], first)
     assert.deepEqual(await insert(2)(), second)
     const [original, retry] = await inOneRound(t, insert(4), insert(4))
     assert.deepEqual(retry, original)
-    assert.deepEqual((await rows.query({ limit: 9 })).map(({ n }) => n).sort((left, right) => left - right), [1, 2, 3, 4])
+    assert.deepEqual(
+      (await rows.query({ limit: 9 })).map(({ n }) => n).sort((left, right) => left - right),
+      [1, 2, 3, 4],
+    )
   }))
 
 test('the retry of a frame does not write a table in which its first attempt found no row', (t) =>
@@ -122,8 +142,15 @@ test('a generated key does not overwrite a key that an earlier frame of its roun
     const rows = await (await connect()).tables.create('rows', { ...COUNTERS, id: 'auto' })
     const same = (await connect()).tables.get('rows')
     const [id = 0] = await rows.insert([{ n: 1 }])
-    await inOneRound(t, () => same.upsert([{ id: id + 1, n: 2 }]), () => rows.insert([{ n: 3 }]))
-    assert.deepEqual((await rows.query({ limit: 9 })).map(({ n }) => n), [1, 2, 3])
+    await inOneRound(
+      t,
+      () => same.upsert([{ id: id + 1, n: 2 }]),
+      () => rows.insert([{ n: 3 }]),
+    )
+    assert.deepEqual(
+      (await rows.query({ limit: 9 })).map(({ n }) => n),
+      [1, 2, 3],
+    )
   }))
 
 for (const [stage, point] of [
@@ -134,7 +161,9 @@ for (const [stage, point] of [
     runConnected(SINGLE, async (scenario) => {
       const { other, b } = await prepare(scenario)
       await b.delete([1])
-      intercept(t, point, (proceed) => other.tables.addReference('b', { from: 'n', table: 'a' }).then(proceed))
+      intercept(t, point, (proceed) =>
+        other.tables.addReference('b', { from: 'n', table: 'a' }).then(proceed),
+      )
       await assert.rejects(b.insert([{ id: 2, n: 7 }]), { code: 'foreignKeyViolation' })
     }))
 
@@ -159,7 +188,8 @@ test('a member that is stale, violates a constraint or has thrown leaves no row 
     const together = Promise.withResolvers<void>()
     let ready = 0
     const run = (id: number, n: number, more: (tx: Transaction) => unknown = () => {}): Promise<unknown> =>
-      db.transaction(async (tx) => {
+      db
+        .transaction(async (tx) => {
           if (tx.attempt > 1) throw new Error('stale')
           await tx.table(rows).get([id === 4 ? 2 : 1])
           await tx.table(rows).upsert([{ id, n }])
@@ -167,11 +197,24 @@ test('a member that is stale, violates a constraint or has thrown leaves no row 
           if (++ready === 5) together.resolve()
           await together.promise
           more(tx)
-        }).then(() => 'committed', (error: Error & { code?: string }) => error.code ?? error.message)
+        })
+        .then(
+          () => 'committed',
+          (error: Error & { code?: string }) => error.code ?? error.message,
+        )
     const first = run(2, 2)
-    const ends = await Promise.all([first, run(3, 2), run(4, 4), run(5, 5, () => assert.fail('thrown')), run(6, 6)])
+    const ends = await Promise.all([
+      first,
+      run(3, 2),
+      run(4, 4),
+      run(5, 5, () => assert.fail('thrown')),
+      run(6, 6),
+    ])
     assert.deepEqual(ends, ['committed', 'uniqueViolation', 'stale', 'ERR_ASSERTION', 'committed'])
     assert(counts.shared > 0)
-    assert.deepEqual((await rows.query({ limit: 9 })).map(({ id }) => id), [1, 2, 6])
+    assert.deepEqual(
+      (await rows.query({ limit: 9 })).map(({ id }) => id),
+      [1, 2, 6],
+    )
     assert.deepEqual(await db.keys.command('lrange', 'done', 0, -1), ['2', '6'])
   }))

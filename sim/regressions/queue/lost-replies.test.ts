@@ -4,11 +4,11 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
-import { slotOf } from '../../../src/kv/slot.ts'
 import { decodeRows, type WriteRequest } from '../../../src/milvus/rows-decoder.ts'
-import { CommitQueue } from '../../../src/server/collections/queue/commit-queue.ts'
-import { CommitQueues } from '../../../src/server/collections/queue/commit-queues.ts'
-import { insertRows } from '../../../src/server/collections/statements/write-rows.ts'
+import { CommitQueue } from '../../../src/server/tables/queue/commit-queue.ts'
+import { CommitQueues } from '../../../src/server/tables/queue/commit-queues.ts'
+import { insertRows } from '../../../src/server/tables/statements/write-rows.ts'
+import { slotOf } from '../../../src/state/keys/slot.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT, type SimNode } from '../../cluster/sim-node.ts'
 import { commandsOnly } from '../../workloads/document-messages.ts'
@@ -23,17 +23,29 @@ const SDK_HEADERS = { identifier: '7', 'client-request-unixmsec': '1', 'user-age
 const SDK_STREAM = { connection: 'first', isHalfClosed: async () => true }
 
 /** Commits as an embedded handle does, which sends no request ID. */
-function commitWithoutId({ running }: SimNode, ...commands: readonly (readonly string[])[]): Promise<unknown> {
+function commitWithoutId(
+  { running }: SimNode,
+  ...commands: readonly (readonly string[])[]
+): Promise<unknown> {
   const planner = insertRows((schema, rules) => decodeRows(schema, INSERT as WriteRequest, rules))
   const rows = [{ db_name: '', collection_name: 'rows', method: 'Insert', planner }]
-  const member = { ...commandsOnly(...commands), kind: commands.length > 0 ? 'commit' : 'write', rows } as const
+  const member = {
+    ...commandsOnly(...commands),
+    kind: commands.length > 0 ? 'commit' : 'write',
+    rows,
+  } as const
   return (running ?? assert.fail()).collections.commit({ members: [member], tag: null })
 }
 
 /** Each inserts one row with a generated key. */
 const FORWARDED: Readonly<Record<string, (db: Database, gateway: SimNode) => Promise<unknown>>> = {
   'a single write': (db) => db.tables.get('rows').insert([{ n: 1 }]),
-  'an atomic commit': (db) => db.atomic().insertRows('rows', [{ n: 1 }]).command('incr', 'key').commit(),
+  'an atomic commit': (db) =>
+    db
+      .atomic()
+      .insertRows('rows', [{ n: 1 }])
+      .command('incr', 'key')
+      .commit(),
   'an untagged Milvus write': (_, gateway) => callMilvus(gateway, 'Insert', INSERT),
   'a Milvus write with an inferred tag': async (_, gateway) => {
     await callMilvus(gateway, 'Insert', INSERT, SDK_HEADERS, { stream: SDK_STREAM })
@@ -80,7 +92,8 @@ async function place({ cluster, wait }: ConnectScenario, ...words: readonly stri
 
 function moveTables(scenario: ConnectScenario, ...tags: readonly string[]): Promise<void> {
   return tags.reduce(
-    (before, tag) => before.then(() => place(scenario, 'MOVE', String(slotOf(tag)), String(slotOf(tag)), '2', 'FORCE')),
+    (before, tag) =>
+      before.then(() => place(scenario, 'MOVE', String(slotOf(tag)), String(slotOf(tag)), '2', 'FORCE')),
     Promise.resolve(),
   )
 }
@@ -108,7 +121,8 @@ async function loseReplyDuring(
 ): Promise<readonly unknown[]> {
   const [db, other] = [await scenario.connect(), await scenario.connect()]
   const names = ['a', 'b', 'c']
-  for (const hashTag of names) await (await db.tables.create(hashTag, { ...COUNTERS, hashTag })).insert([{ id: 1, n: 0 }])
+  for (const hashTag of names)
+    await (await db.tables.create(hashTag, { ...COUNTERS, hashTag })).insert([{ id: 1, n: 0 }])
   await db.tables.setAlias('first', 'a')
   await db.tables.setAlias('second', 'b')
   // The handle learns the tables, so that its transactions need no preview.

@@ -1,6 +1,6 @@
 /**
  * The sequential model of a few Redis keys, against which histories are checked. Written from the Redis
- * documentation, not from src/kv.
+ * documentation, not from src/state/keys.
  *
  * Values consist of tokens `id/N;` followed by N dots, so a 100 KB value takes a few bytes in the model, and
  * every byte of a reply is still compared.

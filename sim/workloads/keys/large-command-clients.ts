@@ -1,11 +1,11 @@
 /**
  * One writer sets many keys to the same value, with MSET or in a transaction. There are so many that the command is split
- * into parts (kv/transactions/parts.ts). Readers on any node check that they never see two values at once.
+ * into parts (state/keys/transactions/parts.ts). Readers on any node check that they never see two values at once.
  */
 import assert from 'node:assert/strict'
 import { type Clock, sleep } from '../../../src/env/clock.ts'
 import type { Address } from '../../../src/env/network.ts'
-import { PART_ELEMENTS } from '../../../src/kv/transactions/parts.ts'
+import { PART_ELEMENTS } from '../../../src/state/keys/transactions/parts.ts'
 import { type ClientReply, RedisClient } from '../../cluster/redis-client.ts'
 import type { SimRandom } from '../../world/random.ts'
 import { isRefusal, isUnknown } from '../answers.ts'

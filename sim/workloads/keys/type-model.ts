@@ -1,7 +1,7 @@
 /**
  * A seeded sequence of transactions on a set, a hash, a list, a sorted set and a stream with a consumer group, with the
  * expected replies and the expected contents after each one. The keys grow beyond one record and shrink again.
- * Written from the Redis command documentation, not from src/kv.
+ * Written from the Redis command documentation, not from src/state/keys.
  */
 import type { SimRandom } from '../../world/random.ts'
 

@@ -1,20 +1,20 @@
 /** Builds a human-readable description of a collection: its fields, indexes and settings. */
 
-import { aliasesOf, type Collection } from '../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../collections/catalog/constraints.ts'
+import { callerRights, findCollection } from '../../server/tables/service/call.ts'
+import { effectiveParameters, fieldNameOf } from '../../server/tables/service/define-indexes.ts'
+import { aliasesOf, type Collection } from '../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../state/tables/catalog/constraints.ts'
 import {
   type DeclaredReference,
   declaredReference,
   referencesFrom,
-} from '../../collections/catalog/references.ts'
-import { nameOfRule } from '../../collections/catalog/unique-declarations.ts'
-import { maxLengthLimit } from '../../collections/request/schema-rules.ts'
-import { DataType, type Field, hasMicroseconds, isComparable, isVector } from '../../collections/schema.ts'
-import { declaredSchema } from '../../collections/sharding.ts'
-import { typeName } from '../../collections/type-names.ts'
-import { formatTimestamp } from '../../collections/values/timestamps.ts'
-import { callerRights, findCollection } from '../../server/collections/service/call.ts'
-import { effectiveParameters, fieldNameOf } from '../../server/collections/service/define-indexes.ts'
+} from '../../state/tables/catalog/references.ts'
+import { nameOfRule } from '../../state/tables/catalog/unique-declarations.ts'
+import { maxLengthLimit } from '../../state/tables/request/schema-rules.ts'
+import { DataType, type Field, hasMicroseconds, isComparable, isVector } from '../../state/tables/schema.ts'
+import { declaredSchema } from '../../state/tables/sharding.ts'
+import { typeName } from '../../state/tables/type-names.ts'
+import { formatTimestamp } from '../../state/tables/values/timestamps.ts'
 import { declaredType } from '../field-types.ts'
 import { indexedPaths } from '../operations/schema/scalar-indexes.ts'
 import type { ServiceClient } from '../operations/service-client.ts'

@@ -1,8 +1,8 @@
 /** Formats rows and the elements of keys as text that is safe to show in a terminal or a page. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { showBytes, showLines, showText, showTextLines, UNSAFE } from '../../base/display/show-bytes.ts'
-import { stringifyJson } from '../../collections/values/deep-json.ts'
-import { toExactItem } from '../../collections/values/exact-json.ts'
+import { stringifyJson } from '../../state/tables/values/deep-json.ts'
+import { toExactItem } from '../../state/tables/values/exact-json.ts'
 import type { KeyType } from './list-keys.ts'
 import { pairsOf, VALUE_COLUMNS } from './read-value.ts'
 

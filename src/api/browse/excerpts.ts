@@ -1,10 +1,10 @@
 /** Finds the query's terms in the hits of a text search. The field's analyzer decides, so that stemmed forms match too. */
 
-import type { Field } from '../../collections/schema.ts'
-import { analyzerOf } from '../../collections/text/analyzer.ts'
-import { highlight } from '../../collections/text/highlight.ts'
 import type { Clock } from '../../env/clock.ts'
 import { sleep } from '../../env/clock.ts'
+import type { Field } from '../../state/tables/schema.ts'
+import { analyzerOf } from '../../state/tables/text/analyzer.ts'
+import { highlight } from '../../state/tables/text/highlight.ts'
 
 /** Only this many leading characters of a text are analyzed, because that blocks the event loop. */
 const ANALYZED_CHARS_MAX = 32 * 1024

@@ -1,6 +1,6 @@
 /** Lists keys in pages of a bounded size and cost. Unlike SCAN, it omits the keys that the caller may not read. */
 import type { ByteString } from '../../base/bytes.ts'
-import { countJobs, parseStats, type QueueCounts } from '../../kv/types/queue/queue-stats.ts'
+import { countJobs, parseStats, type QueueCounts } from '../../state/keys/types/queue/queue-stats.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { checkLimit, checkStrings, type ReadCommand } from './read-command.ts'

@@ -1,11 +1,11 @@
 /** The requests of the dashboard's data browser: each converts its parameters, calls one operation, and formats the result. */
 
-import type { Principal } from '../../auth/access.ts'
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { parseShown, showBytes, showLines, showText } from '../../base/display/show-bytes.ts'
 import type { DataReplies, KeySummary, RowsView } from '../../dashboard/data-types.ts'
-import { SCAN_POSITION_END } from '../../kv/record-keys.ts'
-import { mayOpenDashboard } from '../../server/http/dashboard-login.ts'
+import { mayOpenDashboard } from '../../server/monitoring/http/dashboard-login.ts'
+import type { Principal } from '../../state/auth/access.ts'
+import { SCAN_POSITION_END } from '../../state/keys/record-keys.ts'
 import { invalidArgument } from '../arguments.ts'
 import { readFittingPage } from '../fitting-page.ts'
 import type { CallNode } from '../operations/table.ts'

@@ -1,7 +1,7 @@
 /** Executes the read commands of the data browser as the caller, and checks the options that its operations share. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
-import type { Reply } from '../../kv/reply.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { parseCommand, resolveCommand } from '../operations/key-operations.ts'

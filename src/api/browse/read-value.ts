@@ -1,7 +1,7 @@
 /** Reads one page of the value of a key of any type. */
 import { isUtf8 } from 'node:buffer'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
-import { BATCH_JOBS_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { BATCH_JOBS_MAX } from '../../state/keys/types/queue/queue-limits.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { describeKey, type KeyInfo, type KeyType } from './list-keys.ts'

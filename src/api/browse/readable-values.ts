@@ -1,8 +1,8 @@
 /** Converts bytes to base64, and floating-point values to the numbers that a person wrote: 0.1, not 0.10000000149011612. */
 
-import { DataType, type Field } from '../../collections/schema.ts'
-import { toBase64 } from '../../collections/values/bytes-fields.ts'
-import { float16Value } from '../../collections/values/vector-values.ts'
+import { DataType, type Field } from '../../state/tables/schema.ts'
+import { toBase64 } from '../../state/tables/values/bytes-fields.ts'
+import { float16Value } from '../../state/tables/values/vector-values.ts'
 
 export function readableValue({ type, elementType }: Field, value: unknown): unknown {
   if (value === null) return null

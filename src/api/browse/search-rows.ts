@@ -1,8 +1,8 @@
 /** Searches a collection by text, by vector, or for the rows that are most similar to a stored one. */
 
-import { DataType, type Field, isDenseVector, isVector, type Schema } from '../../collections/schema.ts'
-import { vectorToBytes } from '../../collections/values/vector-values.ts'
-import { describedCollection } from '../../server/collections/service/call.ts'
+import { describedCollection } from '../../server/tables/service/call.ts'
+import { DataType, type Field, isDenseVector, isVector, type Schema } from '../../state/tables/schema.ts'
+import { vectorToBytes } from '../../state/tables/values/vector-values.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import { toHits } from '../flat-hits.ts'
 import { byIds } from '../operations/reads/read-options.ts'

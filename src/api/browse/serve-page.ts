@@ -2,19 +2,20 @@
  * Serves `/data/api/NAME` with the privileges of the logged-in user. Unexpected errors propagate to the HTTP listener, which
  * logs them.
  */
-import type { Origin, Principal } from '../../auth/access.ts'
+
 import { StorageError } from '../../base/errors/errors.ts'
-import { RequestError } from '../../collections/request/request-error.ts'
 import { type HttpResponse, problemResponse } from '../../env/http.ts'
-import { parseDatabase } from '../../kv/keyspace/databases.ts'
-import type { ErrorReply } from '../../kv/reply.ts'
 import { actionOf, refusalFor } from '../../redis/acl/authorization.ts'
 import { inDatabase } from '../../redis/acl/authorize-request.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import { SELECT } from '../../redis/commands/connection.ts'
 import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
-import type { DataHandler } from '../../server/http/data-routes.ts'
-import type { RunningNode } from '../../server/node-options.ts'
+import type { DataHandler } from '../../server/monitoring/http/data-routes.ts'
+import type { RunningNode } from '../../server/node/node-options.ts'
+import type { Origin, Principal } from '../../state/auth/access.ts'
+import { parseDatabase } from '../../state/keys/keyspace/databases.ts'
+import type { ErrorReply } from '../../state/keys/reply.ts'
+import { RequestError } from '../../state/tables/request/request-error.ts'
 import { invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { fieldsOf } from '../operations/error-fields.ts'

@@ -1,6 +1,6 @@
 /** Backs up the whole database, as `holdfast backup create` does. */
 import { mkdir } from 'node:fs/promises'
-import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
+import { NO_CUT } from '../../server/routing/cut/cut-coordinator.ts'
 import type { BackupInfo, BackupOptions } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import type { AdminContext } from './context.ts'

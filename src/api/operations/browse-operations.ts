@@ -1,7 +1,7 @@
 /** The reads behind `holdfast keys`, `holdfast tables` and the dashboard's data browser. */
 import type { ByteString } from '../../base/bytes.ts'
 import { mayReadKey } from '../../redis/acl/authorization.ts'
-import { visibleDatabases } from '../../server/collections/service/define-collections.ts'
+import { visibleDatabases } from '../../server/tables/service/define-collections.ts'
 import { type CollectionDescription, describeCollection } from '../browse/describe-collection.ts'
 import { type KeysPage, type KeysQuery, listKeys } from '../browse/list-keys.ts'
 import { commandReader } from '../browse/read-command.ts'

@@ -1,8 +1,9 @@
 /** The caller and the options of an operation. */
-import type { Origin, Principal } from '../../auth/access.ts'
+
 import type { CancelSignal } from '../../base/cancellation.ts'
 import type { MemoryLease } from '../../base/memory-lease.ts'
-import type { DedupTag } from '../../kv/command.ts'
+import type { Origin, Principal } from '../../state/auth/access.ts'
+import type { DedupTag } from '../../state/keys/command.ts'
 
 export type CallOptions = {
   /** The Milvus database that collection and snapshot operations use. */

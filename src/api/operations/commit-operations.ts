@@ -5,17 +5,13 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import { isCount } from '../../base/json/json-shape.ts'
-import type { Priority } from '../../collections/executor/execute-round.ts'
-import type { AtomicCommand } from '../../kv/command.ts'
-import type { Reply } from '../../kv/reply.ts'
 import { internalCommand, type ReservedPosition } from '../../redis/data-request.ts'
-import type {
-  CommitRequest,
-  MemberRequest,
-  Placement,
-} from '../../server/collections/commits/commit-request.ts'
-import type { FrameResult, MemberResult } from '../../server/collections/commits/member-results.ts'
-import { leaseFor } from '../../server/collections/queue/holds.ts'
+import type { CommitRequest, MemberRequest, Placement } from '../../server/tables/commits/commit-request.ts'
+import type { FrameResult, MemberResult } from '../../server/tables/commits/member-results.ts'
+import { leaseFor } from '../../server/tables/queue/holds.ts'
+import type { AtomicCommand } from '../../state/keys/command.ts'
+import type { Reply } from '../../state/keys/reply.ts'
+import type { Priority } from '../../state/tables/executor/execute-round.ts'
 import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
 import { FRAME_MEMBERS_MAX, hasCommitResult } from '../write-arguments.ts'

@@ -1,10 +1,10 @@
 /** Converts what an operation throws to the fields of a `HoldfastError`. */
 
 import { toStorageError } from '../../base/errors/errors.ts'
-import { Rejection } from '../../collections/executor/rejection.ts'
-import { inLibraryTerms } from '../../collections/request/library-wording.ts'
-import { PermissionDenied, RequestError } from '../../collections/request/request-error.ts'
-import { ChangeRefused } from '../../server/collections/collection-catalog.ts'
+import { ChangeRefused } from '../../server/tables/collection-catalog.ts'
+import { Rejection } from '../../state/tables/executor/rejection.ts'
+import { inLibraryTerms } from '../../state/tables/request/library-wording.ts'
+import { PermissionDenied, RequestError } from '../../state/tables/request/request-error.ts'
 import { type ErrorFields, HoldfastError } from '../holdfast-error.ts'
 
 export function fieldsOf(error: unknown): ErrorFields {

@@ -4,10 +4,10 @@
  * write and read the table may therefore start that restore, and follow its job.
  */
 
-import type { Collection } from '../../collections/catalog/collections.ts'
-import { authorized } from '../../server/collections/service/authorize.ts'
-import { describedCollection } from '../../server/collections/service/call.ts'
-import { checkName } from '../../server/collections/snapshots/find-snapshots.ts'
+import { checkName } from '../../server/backup/snapshots/find-snapshots.ts'
+import { authorized } from '../../server/tables/service/authorize.ts'
+import { describedCollection } from '../../server/tables/service/call.ts'
+import type { Collection } from '../../state/tables/catalog/collections.ts'
 import type { AdminContext } from './context.ts'
 import { modeOf, originOf, type SnapshotOperations } from './snapshot-operations.ts'
 

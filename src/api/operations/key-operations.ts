@@ -1,14 +1,14 @@
 /** Executes the library's Redis commands in order, as one connection would. */
 import type { ByteString } from '../../base/bytes.ts'
-import { commandKeys, mayHaveSeveralKeys } from '../../kv/command-keys.ts'
-import { type ErrorReply, isError, type Reply } from '../../kv/reply.ts'
-import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
 import { blockingRequestOf } from '../../redis/blocking-request.ts'
 import { isCheapRead } from '../../redis/cheap-reads.ts'
 import type { TableEntry } from '../../redis/command-table.ts'
 import { type DataRequest, isPublish, type ParsedCommand } from '../../redis/data-request.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
 import { ClientTransaction } from '../../redis/transactions/client-transaction.ts'
+import { commandKeys, mayHaveSeveralKeys } from '../../state/keys/command-keys.ts'
+import { type ErrorReply, isError, type Reply } from '../../state/keys/reply.ts'
+import { isAboutAllKeys } from '../../state/keys/slots/command-slots.ts'
 import { invalidArgument } from '../arguments.ts'
 import type { OperationContext } from './context.ts'
 

@@ -3,11 +3,11 @@
  * template, never as text. Anything that could widen the match by accident, such as `undefined`, is refused.
  */
 import { isDate } from 'node:util/types'
-import { kindOfValue } from '../../collections/filter/compile-comparison.ts'
-import { nearFields } from '../../collections/filter/filter-error.ts'
-import { WHERE_TEMPLATE } from '../../collections/filter/syntax/parse-syntax.ts'
-import { resolveFieldPath } from '../../collections/request/order-by.ts'
-import type { Filter, FilterValue } from '../../collections/request/read-plans.ts'
+import { kindOfValue } from '../../state/tables/filter/compile-comparison.ts'
+import { nearFields } from '../../state/tables/filter/filter-error.ts'
+import { WHERE_TEMPLATE } from '../../state/tables/filter/syntax/parse-syntax.ts'
+import { resolveFieldPath } from '../../state/tables/request/order-by.ts'
+import type { Filter, FilterValue } from '../../state/tables/request/read-plans.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -17,11 +17,11 @@ import {
   isComparable,
   type ScalarValue,
   type Schema,
-} from '../../collections/schema.ts'
-import { COMPOSITE_KEY_NAME, declaredSchema, isKeyField, keyBound } from '../../collections/sharding.ts'
-import { showValue } from '../../collections/values/bad-value.ts'
-import { narrow } from '../../collections/values/exact-json.ts'
-import { parseTimestamp } from '../../collections/values/timestamps.ts'
+} from '../../state/tables/schema.ts'
+import { COMPOSITE_KEY_NAME, declaredSchema, isKeyField, keyBound } from '../../state/tables/sharding.ts'
+import { showValue } from '../../state/tables/values/bad-value.ts'
+import { narrow } from '../../state/tables/values/exact-json.ts'
+import { parseTimestamp } from '../../state/tables/values/timestamps.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { isEncodable, isInt64, withoutDate } from './row-encoding.ts'
 

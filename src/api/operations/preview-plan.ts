@@ -8,27 +8,27 @@
  */
 
 import assert from 'node:assert/strict'
-import type { Collection } from '../../collections/catalog/collections.ts'
-import { digestOf } from '../../collections/executor/digest.ts'
-import type { Effect, Execution, Program, RowOperation } from '../../collections/executor/program.ts'
-import { Rejection } from '../../collections/executor/rejection.ts'
-import { tableOf } from '../../collections/executor/table.ts'
-import { timeZoneOf } from '../../collections/request/property-values.ts'
-import { DataType, type Field } from '../../collections/schema.ts'
-import type { Watches } from '../../collections/shard/watches.ts'
-import { crossShardError } from '../../collections/shard-rule.ts'
-import { hasCompositeKey, type ShardValues, shardKeyOf } from '../../collections/sharding.ts'
-import { planOrReject } from '../../server/collections/statements/replanning.ts'
+import { planOrReject } from '../../server/tables/statements/replanning.ts'
 import {
   comparedIn,
   type PlanContext,
   type PurePlan,
   type ShapedStatement,
   type StatementResult,
-} from '../../server/collections/statements/row-plan.ts'
-import { resolveSelection } from '../../server/collections/statements/select-rows.ts'
-import { blockOfKeys, routeRows, rowsInShard } from '../../server/collections/statements/shard-routing.ts'
-import { encodeGivenRows, writtenPartition } from '../../server/collections/statements/write-rows.ts'
+} from '../../server/tables/statements/row-plan.ts'
+import { resolveSelection } from '../../server/tables/statements/select-rows.ts'
+import { blockOfKeys, routeRows, rowsInShard } from '../../server/tables/statements/shard-routing.ts'
+import { encodeGivenRows, writtenPartition } from '../../server/tables/statements/write-rows.ts'
+import type { Collection } from '../../state/tables/catalog/collections.ts'
+import { digestOf } from '../../state/tables/executor/digest.ts'
+import type { Effect, Execution, Program, RowOperation } from '../../state/tables/executor/program.ts'
+import { Rejection } from '../../state/tables/executor/rejection.ts'
+import { tableOf } from '../../state/tables/executor/table.ts'
+import { timeZoneOf } from '../../state/tables/request/property-values.ts'
+import { DataType, type Field } from '../../state/tables/schema.ts'
+import type { Watches } from '../../state/tables/shard/watches.ts'
+import { crossShardError } from '../../state/tables/shard-rule.ts'
+import { hasCompositeKey, type ShardValues, shardKeyOf } from '../../state/tables/sharding.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
 import type { Id, Row } from '../value-types.ts'

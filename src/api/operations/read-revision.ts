@@ -3,11 +3,11 @@
  * keeps a revision while it is absent.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import type { DedupTag } from '../../kv/command.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
 import { inDatabase } from '../../redis/acl/authorize-request.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import { internalCommand } from '../../redis/data-request.ts'
+import type { DedupTag } from '../../state/keys/command.ts'
+import { isError, type Reply } from '../../state/keys/reply.ts'
 
 /** With a request ID, the read goes through the log and its session records the result. */
 export async function readRevision(keys: KeySession, key: ByteString, tag: DedupTag | null): Promise<Reply> {

@@ -4,13 +4,10 @@
  * transaction's earlier writes, which the node runs again before it (docs/internals/design/collections/references.md).
  */
 
-import type { ProgramStatement } from '../../collections/executor/program.ts'
-import {
-  type PlannedStatement,
-  resolveStatements,
-} from '../../server/collections/commits/resolve-statements.ts'
-import type { Action, Call, OfCollection } from '../../server/collections/service/call.ts'
-import { runStatements, ShardAttempts } from '../../server/collections/statements/run-statements.ts'
+import { type PlannedStatement, resolveStatements } from '../../server/tables/commits/resolve-statements.ts'
+import type { Action, Call, OfCollection } from '../../server/tables/service/call.ts'
+import { runStatements, ShardAttempts } from '../../server/tables/statements/run-statements.ts'
+import type { ProgramStatement } from '../../state/tables/executor/program.ts'
 import type { RowKey } from '../api.ts'
 import { planPreview } from './preview-plan.ts'
 import { addWriteFacts, type Preview } from './previews.ts'

@@ -1,10 +1,10 @@
 /** Queries rows for the library. Reads are strongly consistent. */
 
-import type { Collection } from '../../collections/catalog/collections.ts'
-import { primaryKeyOf } from '../../collections/schema.ts'
-import { shardKeyOf } from '../../collections/sharding.ts'
-import type { Action, Call } from '../../server/collections/service/call.ts'
-import { queryRows } from '../../server/collections/service/query-rows.ts'
+import type { Action, Call } from '../../server/tables/service/call.ts'
+import { queryRows } from '../../server/tables/service/query-rows.ts'
+import type { Collection } from '../../state/tables/catalog/collections.ts'
+import { primaryKeyOf } from '../../state/tables/schema.ts'
+import { shardKeyOf } from '../../state/tables/sharding.ts'
 import type { Filter, Id, QueryOptions, Row, RowKey } from '../api.ts'
 import { checkOptions } from '../arguments.ts'
 import { packRows, type ResultRows } from '../packed-rows.ts'

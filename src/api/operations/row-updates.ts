@@ -4,12 +4,12 @@
  */
 
 import { sha256Hex } from '../../base/checksum.ts'
-import type { Collection } from '../../collections/catalog/collections.ts'
-import type { Field, Schema } from '../../collections/schema.ts'
-import { isKeyField } from '../../collections/sharding.ts'
-import { withEncoding } from '../../collections/values/value-codec.ts'
-import { resolveAssignment, type UpdateOptions } from '../../server/collections/statements/update-rows.ts'
-import type { UpsertByOptions } from '../../server/collections/statements/upsert-by.ts'
+import { resolveAssignment, type UpdateOptions } from '../../server/tables/statements/update-rows.ts'
+import type { UpsertByOptions } from '../../server/tables/statements/upsert-by.ts'
+import type { Collection } from '../../state/tables/catalog/collections.ts'
+import type { Field, Schema } from '../../state/tables/schema.ts'
+import { isKeyField } from '../../state/tables/sharding.ts'
+import { withEncoding } from '../../state/tables/values/value-codec.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { rowSource } from './row-encoding.ts'

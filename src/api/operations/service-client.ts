@@ -2,13 +2,11 @@
 
 import { bytesToBuffer } from '../../base/bytes.ts'
 import { StorageError } from '../../base/errors/errors.ts'
-import type { Collection } from '../../collections/catalog/collections.ts'
-import type { Field } from '../../collections/schema.ts'
-import type { CommitRequest } from '../../server/collections/commits/commit-request.ts'
-import type { FrameResult } from '../../server/collections/commits/member-results.ts'
-import { CRASH_LOOP } from '../../server/collections/feeds/view-crashes.ts'
-import { authorized } from '../../server/collections/service/authorize.ts'
-import type { BriefRead } from '../../server/collections/service/brief-reads.ts'
+import type { CommitRequest } from '../../server/tables/commits/commit-request.ts'
+import type { FrameResult } from '../../server/tables/commits/member-results.ts'
+import { CRASH_LOOP } from '../../server/tables/feeds/view-crashes.ts'
+import { authorized } from '../../server/tables/service/authorize.ts'
+import type { BriefRead } from '../../server/tables/service/brief-reads.ts'
 import {
   type Action,
   type Call,
@@ -16,16 +14,18 @@ import {
   findCollection,
   newestVersion,
   type OfCollection,
-} from '../../server/collections/service/call.ts'
+} from '../../server/tables/service/call.ts'
 import type {
   AuthenticatedContext,
   BriefResult,
   CallDispatcher,
-} from '../../server/collections/service/call-dispatcher.ts'
-import { collectionToRead, isSchemaChange } from '../../server/collections/service/read-rows.ts'
-import { READ_METHODS } from '../../server/collections/service/read-time-limit.ts'
-import { NOT_YET_LOADED } from '../../server/collections/shard-reader.ts'
-import { UNKNOWN_FIELD } from '../../server/collections/view-messages.ts'
+} from '../../server/tables/service/call-dispatcher.ts'
+import { collectionToRead, isSchemaChange } from '../../server/tables/service/read-rows.ts'
+import { READ_METHODS } from '../../server/tables/service/read-time-limit.ts'
+import { NOT_YET_LOADED } from '../../server/tables/shard-reader.ts'
+import { UNKNOWN_FIELD } from '../../server/views/view-messages.ts'
+import type { Collection } from '../../state/tables/catalog/collections.ts'
+import type { Field } from '../../state/tables/schema.ts'
 import { BATCHED_READS_MAX, invalidArgument } from '../arguments.ts'
 import type { AuthenticatedCall } from './call-options.ts'
 import { FORWARDED_BYTES_MAX } from './reads/run-read.ts'

@@ -1,8 +1,8 @@
 /** Snapshots and restore jobs for the library. */
 
-import type { QualifiedName } from '../../collections/snapshot/snapshot-state.ts'
-import type { SnapshotRef } from '../../server/collections/service/snapshot-calls.ts'
-import type { RestoreMode, RestoreOrigin } from '../../server/collections/snapshots/snapshot-api.ts'
+import type { RestoreMode, RestoreOrigin } from '../../server/backup/snapshots/snapshot-api.ts'
+import type { SnapshotRef } from '../../server/tables/service/snapshot-calls.ts'
+import type { QualifiedName } from '../../state/tables/snapshot/snapshot-state.ts'
 import type { ReplaceOptions, Snapshots } from '../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../arguments.ts'
 import type { AdminContext } from './context.ts'

@@ -1,7 +1,7 @@
 /** The statements of a transaction as a client sends them, for a preview and again for the commit. */
 
 import { isCount } from '../../base/json/json-shape.ts'
-import type { RowRequest } from '../../server/collections/commits/resolve-statements.ts'
+import type { RowRequest } from '../../server/tables/commits/resolve-statements.ts'
 import { invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
 import type { MayPack } from '../packed-rows.ts'
 import { STAGED_ROWS_MAX } from '../staged-writes.ts'

@@ -1,5 +1,5 @@
 /** Estimates the bytes of plain data, for backpressure and for the size of a page. */
-import { countFilterValues } from '../../collections/filter/limits.ts'
+import { countFilterValues } from '../../state/tables/filter/limits.ts'
 
 /** The estimated overhead of each value, in bytes. */
 const VALUE_BYTES = 8

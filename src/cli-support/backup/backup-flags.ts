@@ -1,5 +1,5 @@
 /** The parsed flags of the `holdfast backup` subcommands. */
-import type { NodeFlags } from '../commands/node-flags.ts'
+import type { NodeFlags } from '../node-flags.ts'
 
 export type StoreFlags = {
   readonly config?: string

@@ -11,8 +11,8 @@ import { STATUS } from '../../../test/support/node-status.ts'
 import { makeNodeId } from '../../base/ids.ts'
 import { LOCK_HOLDER_FILE } from '../../env-node/locks/directory-lock.ts'
 import { writeEndpoints } from '../../runtime/endpoints-file.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
 import { findNode } from '../find-node.ts'
+import type { NodeFlags } from '../node-flags.ts'
 import { findCandidates } from './candidates.ts'
 
 const root = mkdtempSync(join(tmpdir(), 'holdfast-target-'))

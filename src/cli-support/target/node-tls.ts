@@ -18,7 +18,7 @@ import type { EndpointsTls } from '../../runtime/endpoints-file.ts'
 import { expandHome } from '../../runtime/options/expand-home.ts'
 import { configurationError } from '../../runtime/options/option-problem.ts'
 import { switchKind } from '../../runtime/options/value-kinds.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
+import type { NodeFlags } from '../node-flags.ts'
 import { type EnvironmentContext, loadSettings } from './settings.ts'
 
 type TlsInputs = Readonly<Record<'caFile' | 'certFile' | 'keyFile' | 'serverName', string | undefined>>

@@ -7,8 +7,8 @@ import { isAlive } from '../../env-node/locks/directory-lock.ts'
 import { readEndpoints } from '../../runtime/endpoints-file.ts'
 import { detectProtocol } from '../ask-node.ts'
 import type { CommandContext } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { type OpenedNode, openNode } from '../import/open-node.ts'
+import type { NodeFlags } from '../node-flags.ts'
+import { type OpenedNode, openNode } from '../open-node.ts'
 import { findSharedNode } from './shared-node.ts'
 
 export async function openForReading(flags: NodeFlags, context: CommandContext): Promise<OpenedNode> {

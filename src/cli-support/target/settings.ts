@@ -8,7 +8,7 @@ import { mergeOptions } from '../../runtime/options/resolve-options.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
 import type { Login } from '../ask-node.ts'
 import type { CommandContext } from '../command-context.ts'
-import type { DirectoryFlags, NodeFlags } from '../commands/node-flags.ts'
+import type { DirectoryFlags, NodeFlags } from '../node-flags.ts'
 
 export type EnvironmentContext = Pick<CommandContext, 'environment'>
 

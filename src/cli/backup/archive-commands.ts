@@ -1,25 +1,25 @@
 /** `holdfast backup history`, and the log archive checks of `backup verify`. */
 import { storageError } from '../../base/errors/errors.ts'
-import { listDestructive, listPeriods, type Period } from '../../server/archive/restorable-periods.ts'
-import { describeLineage, type Lineage, lineageOf } from '../../server/backup/lineage.ts'
+import type { HistoryFlags } from '../../cli-support/backup/backup-flags.ts'
+import { withBackups } from '../../cli-support/backup/open-backups.ts'
+import { showExactTime } from '../../cli-support/backup/restore-time.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { createProgressBar } from '../../cli-support/progress-bar.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { counted, showBytes } from '../../cli-support/show-values.ts'
 import {
   Archive,
   type Bounds,
   CHECKED_OBJECTS_MAX,
   listArchivedClusters,
-} from '../../storage/archive/archive.ts'
-import { listBackups } from '../../storage/backup/backup-objects.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { byCluster, manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { renderColumns } from '../columns.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { createProgressBar } from '../progress-bar.ts'
-import { reportError } from '../report-error.ts'
-import { counted, showBytes } from '../show-values.ts'
-import type { HistoryFlags } from './backup-flags.ts'
-import { withBackups } from './open-backups.ts'
-import { showExactTime } from './restore-time.ts'
+} from '../../server/backup/format/archive.ts'
+import { listBackups } from '../../server/backup/format/backup-objects.ts'
+import { describeLineage, type Lineage, lineageOf } from '../../server/backup/format/lineage.ts'
+import type { Manifest } from '../../server/backup/format/manifest.ts'
+import { byCluster, manifestsOf, type StoredBackup } from '../../server/backup/format/retention-rules.ts'
+import type { RunSource } from '../../server/backup/objects/run-reader.ts'
+import { listDestructive, listPeriods, type Period } from '../../server/backup/restore/restorable-periods.ts'
 
 type ClusterHistory = Lineage & {
   readonly clusterId: string

@@ -4,26 +4,26 @@ import { setTimeout as delay } from 'node:timers/promises'
 import { errorNameOfCode } from '../../base/errors/error-catalogue.ts'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import { askNode, type NodeTarget } from '../../cli-support/ask-node.ts'
+import type { CreateFlags } from '../../cli-support/backup/backup-flags.ts'
+import { showExactTime } from '../../cli-support/backup/restore-time.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { askStatus as askNodeStatus } from '../../cli-support/fetch-status.ts'
+import { findNode, findStatus } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { showBytes } from '../../cli-support/show-values.ts'
+import { prepareDestination } from '../../cli-support/target/store-location.ts'
 import { showDuration } from '../../runtime/options/quantities.ts'
-import type { ArchiveStatus } from '../../server/archive/archive-status.ts'
+import type { ArchiveStatus } from '../../server/backup/archive/archive-status.ts'
 import type {
   BackupStatus,
   FinishedBackup,
   ProofStatus,
   RunningBackup,
-} from '../../server/backup/backup-status.ts'
-import { describeProof } from '../../server/backup/describe-proof.ts'
-import { NO_CUT } from '../../server/cut/cut-coordinator.ts'
-import { askNode, type NodeTarget } from '../ask-node.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode, findStatus } from '../find-node.ts'
-import { reportError } from '../report-error.ts'
-import { showBytes } from '../show-values.ts'
-import { askStatus as askNodeStatus } from '../status/fetch-status.ts'
-import { prepareDestination } from '../target/store-location.ts'
-import type { CreateFlags } from './backup-flags.ts'
-import { showExactTime } from './restore-time.ts'
+} from '../../server/backup/service/backup-status.ts'
+import { describeProof } from '../../server/backup/service/describe-proof.ts'
+import { NO_CUT } from '../../server/routing/cut/cut-coordinator.ts'
 
 /** The threshold of the alert HoldfastArchiveLagging. */
 const LAG_MS_MAX = 60_000

@@ -2,23 +2,23 @@
 
 import { showAge } from '../../base/display/show-quantity.ts'
 import { toStorageError } from '../../base/errors/errors.ts'
-import { assessHistory } from '../../server/backup/assess-backup-history.ts'
-import { listBackups } from '../../storage/backup/backup-objects.ts'
-import { referencedRuns } from '../../storage/backup/manifest.ts'
+import type { StoreFlags } from '../../cli-support/backup/backup-flags.ts'
+import { attempt, withBackups } from '../../cli-support/backup/open-backups.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { showBytes } from '../../cli-support/show-values.ts'
+import { listBackups } from '../../server/backup/format/backup-objects.ts'
+import { referencedRuns } from '../../server/backup/format/manifest.ts'
 import {
   type Damage,
   damageByBackup,
   NO_PROOF,
   provenMsOf,
   readProof,
-} from '../../storage/backup/proof-record.ts'
-import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
-import { renderColumns } from '../columns.ts'
-import type { CommandContext } from '../command-context.ts'
-import { showBytes } from '../show-values.ts'
+} from '../../server/backup/format/proof-record.ts'
+import { byCluster, type StoredBackup } from '../../server/backup/format/retention-rules.ts'
+import { assessHistory } from '../../server/backup/service/assess-backup-history.ts'
 import { showTime } from '../snapshot/render-snapshots.ts'
-import type { StoreFlags } from './backup-flags.ts'
-import { attempt, withBackups } from './open-backups.ts'
 
 const COLUMNS = ['NAME', 'CLUSTER', 'CREATED', 'KIND', 'RECORDS', 'SIZE', 'PROOF AGE', 'VERIFIED']
 

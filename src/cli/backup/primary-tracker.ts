@@ -1,10 +1,10 @@
 /** Keeps a standby on its primary's history while that history branches (docs/internals/design/backups.md#succession). */
 import { toStorageError } from '../../base/errors/errors.ts'
-import type { Standby } from '../../server/archive/standby.ts'
-import { describeChoices, successorWarnings } from '../../server/backup/lineage.ts'
-import { headsOf, primaryOf, readFamily } from '../../server/backup/succession.ts'
-import { listBackups } from '../../storage/backup/backup-objects.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { listBackups } from '../../server/backup/format/backup-objects.ts'
+import { describeChoices, successorWarnings } from '../../server/backup/format/lineage.ts'
+import { headsOf, primaryOf, readFamily } from '../../server/backup/format/succession.ts'
+import type { RunSource } from '../../server/backup/objects/run-reader.ts'
+import type { Standby } from '../../server/backup/restore/standby.ts'
 import type { Followed } from './standby-record.ts'
 
 export class PrimaryTracker {

@@ -3,16 +3,16 @@
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import { authCommandOf, isPasswordRequired, type NodeTarget } from '../../cli-support/ask-node.ts'
 import { RespConnection } from '../../client/resp-connection.ts'
 import { openSocket } from '../../client/tls-socket.ts'
-import { RecordReplay } from '../../kv/replay/replay-records.ts'
-import { scopeOf } from '../../kv/slots/scope.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
-import { readClockOffsetMs } from '../../server/backup/backup-collections.ts'
-import { appliedOf, refuseNewerBackup } from '../../server/backup/saved-state.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
-import { authCommandOf, isPasswordRequired, type NodeTarget } from '../ask-node.ts'
+import type { Manifest } from '../../server/backup/format/manifest.ts'
+import { appliedOf, refuseNewerBackup } from '../../server/backup/format/saved-state.ts'
+import { type RunSource, readState } from '../../server/backup/objects/run-reader.ts'
+import { readClockOffsetMs } from '../../server/backup/restore/backup-collections.ts'
+import { RecordReplay } from '../../state/keys/replay/replay-records.ts'
+import { scopeOf } from '../../state/keys/slots/scope.ts'
 
 const ANSWER_TIMEOUT_MS = 60_000
 

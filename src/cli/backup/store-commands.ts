@@ -2,29 +2,29 @@
 
 import { randomBytes } from 'node:crypto'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
+import type { DeleteFlags, StoreFlags } from '../../cli-support/backup/backup-flags.ts'
+import { attempt, checkName, withBackups } from '../../cli-support/backup/open-backups.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { counted, showBytes } from '../../cli-support/show-values.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
 import { openBackup } from '../../runtime/restore/find-restore.ts'
-import { deleteArchive } from '../../server/archive/expire-archive.ts'
-import { readBackupCollections } from '../../server/backup/backup-collections.ts'
 import {
   listBackups,
   readManifest,
   removeBackups,
   removeGarbage,
-} from '../../storage/backup/backup-objects.ts'
-import { JobLease } from '../../storage/backup/job-lease.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { indexFilesOf } from '../../storage/backup/manifest.ts'
-import { markDamaged, readProof, recordFindings } from '../../storage/backup/proof-record.ts'
-import { byCluster, lastGood, type StoredBackup } from '../../storage/backup/retention.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { renderColumns } from '../columns.ts'
-import type { CommandContext } from '../command-context.ts'
-import { counted, showBytes } from '../show-values.ts'
+} from '../../server/backup/format/backup-objects.ts'
+import type { Manifest } from '../../server/backup/format/manifest.ts'
+import { indexFilesOf } from '../../server/backup/format/manifest.ts'
+import { markDamaged, readProof, recordFindings } from '../../server/backup/format/proof-record.ts'
+import { byCluster, lastGood, type StoredBackup } from '../../server/backup/format/retention-rules.ts'
+import { JobLease } from '../../server/backup/lease/job-lease.ts'
+import type { RunSource } from '../../server/backup/objects/run-reader.ts'
+import { readBackupCollections } from '../../server/backup/restore/backup-collections.ts'
+import { deleteArchive } from '../../server/backup/retention/expire-archive.ts'
 import { showTime } from '../snapshot/render-snapshots.ts'
-import type { DeleteFlags, StoreFlags } from './backup-flags.ts'
-import { attempt, checkName, withBackups } from './open-backups.ts'
 
 export async function describeBackup(
   name: string,

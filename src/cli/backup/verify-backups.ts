@@ -4,12 +4,15 @@
  */
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
 import { makeGroupId } from '../../base/ids.ts'
+import type { VerifyFlags } from '../../cli-support/backup/backup-flags.ts'
+import { attempt, checkName, newestBackups, withBackups } from '../../cli-support/backup/open-backups.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { showBytes } from '../../cli-support/show-values.ts'
 import { openBackup } from '../../runtime/restore/find-restore.ts'
-import { refuseNewerBackup } from '../../server/backup/saved-state.ts'
-import { partitionerOf } from '../../server/machines.ts'
-import { listArchivedClusters } from '../../storage/archive/archive.ts'
-import { manifestObject, readManifest } from '../../storage/backup/backup-objects.ts'
-import { indexFilesOf, type Manifest } from '../../storage/backup/manifest.ts'
+import { listArchivedClusters } from '../../server/backup/format/archive.ts'
+import { manifestObject, readManifest } from '../../server/backup/format/backup-objects.ts'
+import { indexFilesOf, type Manifest } from '../../server/backup/format/manifest.ts'
 import {
   archiveSubject,
   type Damage,
@@ -17,16 +20,13 @@ import {
   type Reading,
   recordFindings,
   runSubject,
-} from '../../storage/backup/proof-record.ts'
-import { verifyState } from '../../storage/backup/verify-backup.ts'
-import { type RunSource, verifyRuns } from '../../storage/objects/run-reader.ts'
-import type { Run } from '../../storage/objects/run-records.ts'
-import type { CommandContext } from '../command-context.ts'
-import { reportError } from '../report-error.ts'
-import { showBytes } from '../show-values.ts'
+} from '../../server/backup/format/proof-record.ts'
+import { refuseNewerBackup } from '../../server/backup/format/saved-state.ts'
+import { verifyState } from '../../server/backup/format/verify-backup.ts'
+import { type RunSource, verifyRuns } from '../../server/backup/objects/run-reader.ts'
+import type { Run } from '../../server/backup/objects/run-records.ts'
+import { partitionerOf } from '../../server/routing/machines.ts'
 import { verifyArchive } from './archive-commands.ts'
-import type { VerifyFlags } from './backup-flags.ts'
-import { attempt, checkName, newestBackups, withBackups } from './open-backups.ts'
 
 /** What one run of the command has learned. */
 class Verification {

@@ -4,12 +4,16 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
-import { findStopBlockers, type StatusRound, type StopBlocker } from '../../server/diagnosis/stop-blockers.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findStatus } from '../find-node.ts'
-import { reportError } from '../report-error.ts'
-import { askStatus } from '../status/fetch-status.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { askStatus } from '../../cli-support/fetch-status.ts'
+import { findStatus } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import {
+  findStopBlockers,
+  type StatusRound,
+  type StopBlocker,
+} from '../../server/monitoring/diagnosis/stop-blockers.ts'
 
 export type CanStopFlags = NodeFlags & {
   readonly json?: true

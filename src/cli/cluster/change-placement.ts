@@ -2,23 +2,23 @@
 
 import { setTimeout } from 'node:timers/promises'
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import { askNode, type NodeTarget } from '../../cli-support/ask-node.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { findNode } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { counted, showBytes } from '../../cli-support/show-values.ts'
+import { showAddress } from '../../runtime/options/value-kinds.ts'
+import { describeWarmth, type Warmth } from '../../server/common/warmth.ts'
 import {
   type CopyRate,
   type GroupRecord,
   hasBuckets,
   type NodeRecord,
   type ReportedMove,
-} from '../../cluster/catalog.ts'
-import { joinRanges } from '../../cluster/placement.ts'
-import { showAddress } from '../../runtime/options/value-kinds.ts'
-import { describeWarmth, type Warmth } from '../../server/collections/warmth/warmth.ts'
-import { askNode, type NodeTarget } from '../ask-node.ts'
-import { renderColumns } from '../columns.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode } from '../find-node.ts'
-import { reportError } from '../report-error.ts'
-import { counted, showBytes } from '../show-values.ts'
+} from '../../state/cluster/catalog.ts'
+import { joinRanges } from '../../state/cluster/placement.ts'
 import { showSlots } from '../status/render-status.ts'
 
 export type PlacementFlags = NodeFlags & {

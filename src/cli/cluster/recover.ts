@@ -2,15 +2,18 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isErrorName } from '../../base/errors/error-catalogue.ts'
 import { storageError } from '../../base/errors/errors.ts'
-import type { RecoveryRefusal } from '../../server/quorum-loss/choose-survivor.ts'
-import type { RecoveryProgress, RecoverySummary } from '../../server/quorum-loss/recovery-summary.ts'
-import { askNode, type NodeTarget } from '../ask-node.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode } from '../find-node.ts'
-import { reportError } from '../report-error.ts'
-import { askStatus } from '../status/fetch-status.ts'
-import { quoteForShell, repeatNodeFlags } from '../target/settings.ts'
+import { askNode, type NodeTarget } from '../../cli-support/ask-node.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { askStatus } from '../../cli-support/fetch-status.ts'
+import { findNode } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { quoteForShell, repeatNodeFlags } from '../../cli-support/target/settings.ts'
+import type { RecoveryRefusal } from '../../server/placement/quorum-loss/choose-survivor.ts'
+import type {
+  RecoveryProgress,
+  RecoverySummary,
+} from '../../server/placement/quorum-loss/quorum-recovery-summary.ts'
 import { renderPlan } from './render-quorum-recovery.ts'
 
 export type RecoverFlags = NodeFlags & {

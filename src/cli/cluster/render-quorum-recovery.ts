@@ -1,9 +1,12 @@
 /** The plan of a recovery from quorum loss, as text. */
 import { showText } from '../../base/display/show-bytes.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import { joinRanges } from '../../cluster/placement.ts'
-import type { LostGroupSummary, RecoverySummary } from '../../server/quorum-loss/recovery-summary.ts'
-import { showUptime } from '../show-values.ts'
+import { showUptime } from '../../cli-support/show-values.ts'
+import type {
+  LostGroupSummary,
+  RecoverySummary,
+} from '../../server/placement/quorum-loss/quorum-recovery-summary.ts'
+import { joinRanges } from '../../state/cluster/placement.ts'
 import { showSlots } from '../status/render-status.ts'
 
 /** `--json` lists all of them. */

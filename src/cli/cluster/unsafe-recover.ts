@@ -1,13 +1,13 @@
 /** `holdfast cluster unsafe-recover`: forces a new cluster from one node after permanent quorum loss. */
 
 import { storageError } from '../../base/errors/errors.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import type { DirectoryFlags } from '../../cli-support/node-flags.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { findDataDirectory, repeatFlags, startAdvice } from '../../cli-support/target/settings.ts'
 import { inDataDirectory } from '../../runtime/restore/in-data-directory.ts'
-import { forceNewCluster, type Survivor } from '../../server/quorum-loss/force-new-cluster.ts'
-import { renderColumns } from '../columns.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { DirectoryFlags } from '../commands/node-flags.ts'
-import { reportError } from '../report-error.ts'
-import { findDataDirectory, repeatFlags, startAdvice } from '../target/settings.ts'
+import { forceNewCluster, type Survivor } from '../../server/placement/quorum-loss/force-new-cluster.ts'
 
 export type SurvivorFlags = DirectoryFlags & { readonly cluster?: string }
 

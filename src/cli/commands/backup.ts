@@ -11,9 +11,9 @@ import type {
   PromoteFlags,
   RestoreFlags,
   StoreFlags,
-} from '../backup/backup-flags.ts'
-import type { CommandContext } from '../command-context.ts'
-import { type NodeFlags, withConfigFlag, withNodeFlags } from './node-flags.ts'
+} from '../../cli-support/backup/backup-flags.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { type NodeFlags, withConfigFlag, withNodeFlags } from '../../cli-support/node-flags.ts'
 import { withRestoreTarget } from './snapshot.ts'
 
 const STORE =

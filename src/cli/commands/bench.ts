@@ -1,11 +1,11 @@
 /** `holdfast bench`: measures the throughput and latency of a Redis-compatible server. */
 
 import type { Command } from 'commander'
+import type { NodeTarget } from '../../cli-support/ask-node.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { type NodeFlags, withNodeFlags } from '../../cli-support/node-flags.ts'
 import type { Address } from '../../env/network.ts'
 import { configurationError } from '../../runtime/options/option-problem.ts'
-import type { NodeTarget } from '../ask-node.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { type NodeFlags, withNodeFlags } from './node-flags.ts'
 
 export type BenchFlags = NodeFlags & {
   readonly host: string
@@ -46,10 +46,10 @@ async function findServer(
   { host, port }: Address,
   context: CommandContext,
 ): Promise<NodeTarget> {
-  const { askNode } = await import('../ask-node.ts')
-  const { findNode } = await import('../find-node.ts')
-  const { findLogin } = await import('../target/settings.ts')
-  const { findTls } = await import('../target/node-tls.ts')
+  const { askNode } = await import('../../cli-support/ask-node.ts')
+  const { findNode } = await import('../../cli-support/find-node.ts')
+  const { findLogin } = await import('../../cli-support/target/settings.ts')
+  const { findTls } = await import('../../cli-support/target/node-tls.ts')
   const isNamed = (flags.address ?? flags.redis ?? flags.http ?? flags.config ?? flags.dataDir) !== undefined
   const target = isNamed
     ? await findNode(flags, context)
@@ -63,14 +63,14 @@ async function findServer(
 }
 
 export async function bench(flags: BenchFlags, context: CommandContext): Promise<number> {
-  const { readBenchPlan } = await import('../bench/bench-plan.ts')
-  const { reportError } = await import('../report-error.ts')
+  const { readBenchPlan } = await import('../../drills/bench/bench-plan.ts')
+  const { reportError } = await import('../../cli-support/report-error.ts')
   const { plan, problems } = readBenchPlan(flags)
   if (plan === null) {
     reportError(context, 'cannot run the benchmark', configurationError(problems))
     return EXIT_FAILED
   }
-  const { runBench } = await import('../bench/run-bench.ts')
+  const { runBench } = await import('../../drills/bench/run-bench.ts')
   let server: Address = plan
   try {
     const { address, ...login } = await findServer(flags, plan, context)

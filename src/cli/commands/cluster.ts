@@ -2,14 +2,14 @@
 
 import { type Command, InvalidArgumentError } from 'commander'
 import { isNodeId } from '../../base/ids.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { withDirectoryFlags, withNodeFlags } from '../../cli-support/node-flags.ts'
 import { copyRateKind } from '../../runtime/options/recovery-options.ts'
 import type { CanStopFlags } from '../cluster/can-stop.ts'
 import type { PlacementFlags } from '../cluster/change-placement.ts'
 import type { RecoverFlags } from '../cluster/recover.ts'
 import type { SurvivorFlags } from '../cluster/unsafe-recover.ts'
-import type { CommandContext } from '../command-context.ts'
 import { durationFlag } from './duration-flag.ts'
-import { withDirectoryFlags, withNodeFlags } from './node-flags.ts'
 
 const HOUR_MS = 3_600_000
 const FORCE_HELP = 'also move pinned key slots, although calls that span groups then fail'

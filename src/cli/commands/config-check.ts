@@ -1,7 +1,7 @@
 /** `holdfast config check FILE`: reads a configuration file without starting anything. */
 import type { Command } from 'commander'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { type DirectoryFlags, withConfigFlag } from './node-flags.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { type DirectoryFlags, withConfigFlag } from '../../cli-support/node-flags.ts'
 
 export function addConfigCommand(
   program: Command,
@@ -23,11 +23,11 @@ export function addConfigCommand(
 
 export async function checkConfig(path: string, context: CommandContext): Promise<number> {
   const { checkFiles } = await import('../../runtime/options/check-files.ts')
-  const { counted } = await import('../show-values.ts')
+  const { counted } = await import('../../cli-support/show-values.ts')
   const { readOptionInputs } = await import('../../runtime/options/load-options.ts')
   const { resolveOptions } = await import('../../runtime/options/resolve-options.ts')
   const { describeProblem } = await import('../../runtime/options/option-problem.ts')
-  const { reportError } = await import('../report-error.ts')
+  const { reportError } = await import('../../cli-support/report-error.ts')
   try {
     const inputs = await readOptionInputs(new Map([['config', path]]), context.environment)
     const options = resolveOptions({ ...inputs, environment: {} })

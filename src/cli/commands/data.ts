@@ -1,8 +1,8 @@
 /** `holdfast tables`, `keys`, `queues` and `top`: the stored data and the running queries. */
 import type { Command } from 'commander'
-import type { CommandContext } from '../command-context.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { repeatable, withNodeFlags } from '../../cli-support/node-flags.ts'
 import type { DataAction, DataFlags } from '../data/run-data-command.ts'
-import { repeatable, withNodeFlags } from './node-flags.ts'
 import { withFilterFlag } from './repeated-flags.ts'
 
 export function addDataCommands(

@@ -1,8 +1,8 @@
 /** `holdfast demo`: a cluster of real processes on this host. */
 
 import type { Command } from 'commander'
+import { type CommandContext, EXIT_FAILED } from '../../cli-support/command-context.ts'
 import { configurationError } from '../../runtime/options/option-problem.ts'
-import { type CommandContext, EXIT_FAILED } from '../command-context.ts'
 
 export type DemoFlags = {
   readonly nodes: string
@@ -33,18 +33,18 @@ export function addDemoCommand(
 }
 
 export async function demo(flags: DemoFlags, context: CommandContext): Promise<number> {
-  const { DEMO_NODES_MAX } = await import('../demo/demo-plan.ts')
+  const { DEMO_NODES_MAX } = await import('../../drills/demo/demo-plan.ts')
   const { integerKind } = await import('../../runtime/options/value-kinds.ts')
   const kind = integerKind(1, DEMO_NODES_MAX, 'N', `an integer from 1 to ${DEMO_NODES_MAX}`)
   const nodes = kind.parse(flags.nodes)
   if (nodes === null) {
-    const { reportError } = await import('../report-error.ts')
+    const { reportError } = await import('../../cli-support/report-error.ts')
     const message = `option nodes: ${JSON.stringify(flags.nodes)} is not allowed`
     const problem = { where: '--nodes', message, allowed: `it must be ${kind.allowed}` }
     reportError(context, 'cannot run the demo', configurationError([problem]))
     return EXIT_FAILED
   }
-  const { runDemo } = await import('../demo/run-demo.ts')
+  const { runDemo } = await import('../../drills/demo/run-demo.ts')
   return runDemo(
     {
       nodes,

@@ -1,6 +1,8 @@
 /** `holdfast log-level`, `profile` and `support-bundle`: collect diagnostic data from running nodes. */
 import { Argument, type Command, Option } from 'commander'
 import { LOG_LEVELS, type LogLevel } from '../../base/log-levels.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { type NodeFlags, withNodeFlags } from '../../cli-support/node-flags.ts'
 import {
   LOG_OVERRIDE_MS_MAX,
   PROFILE_KINDS,
@@ -8,10 +10,8 @@ import {
   PROFILE_THREADS,
   type ProfileRequest,
 } from '../../redis/monitoring/diagnostics-request.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 import type { LogLevelFlags } from '../diagnostics/log-level.ts'
 import { durationFlag } from './duration-flag.ts'
-import { type NodeFlags, withNodeFlags } from './node-flags.ts'
 
 type OutputFlags = NodeFlags & { readonly output?: string }
 type ProfileFlags = OutputFlags & { readonly thread: ProfileRequest['thread']; readonly duration: number }
@@ -27,7 +27,7 @@ export function addDiagnosticsCommands(
   finish: (code: number) => void,
 ): void {
   const run = async (failure: string, work: () => Promise<void>): Promise<void> => {
-    const { reportError } = await import('../report-error.ts')
+    const { reportError } = await import('../../cli-support/report-error.ts')
     try {
       await work()
       finish(EXIT_OK)

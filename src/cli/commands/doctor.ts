@@ -1,12 +1,12 @@
 /** `holdfast doctor`: diagnoses a cluster and suggests remedies. */
 import type { Command } from 'commander'
 import { StorageError, toStorageError } from '../../base/errors/errors.ts'
-import { isSaturated } from '../../server/diagnosis/examine-load.ts'
-import { PERFORMANCE_LIMITS } from '../../server/diagnosis/examine-performance.ts'
-import type { Finding } from '../../server/diagnosis/finding.ts'
-import type { CommandContext } from '../command-context.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { type NodeFlags, withNodeFlags } from '../../cli-support/node-flags.ts'
+import { isSaturated } from '../../server/monitoring/diagnosis/examine-load.ts'
+import { PERFORMANCE_LIMITS } from '../../server/monitoring/diagnosis/examine-performance.ts'
+import type { Finding } from '../../server/monitoring/diagnosis/finding.ts'
 import { durationFlag } from './duration-flag.ts'
-import { type NodeFlags, withNodeFlags } from './node-flags.ts'
 
 type DoctorFlags = NodeFlags & {
   readonly json?: true
@@ -50,26 +50,26 @@ export function addDoctorCommand(
 }
 
 async function runDoctor(flags: DoctorFlags, context: CommandContext): Promise<number> {
-  const { findStatus } = await import('../find-node.ts')
+  const { findStatus } = await import('../../cli-support/find-node.ts')
   const found = await findStatus(flags, context).catch(toStorageError)
   if (found instanceof StorageError) {
-    const { reportError } = await import('../report-error.ts')
+    const { reportError } = await import('../../cli-support/report-error.ts')
     reportError(context, 'cannot check the cluster', found)
     return EXIT_CRITICAL
   }
   const { status, tls } = found
   const { askAllNodes } = await import('../doctor/ask-all-nodes.ts')
-  const { examine } = await import('../../server/diagnosis/examine.ts')
-  const { mergeRecoveries } = await import('../../server/diagnosis/examine-recoveries.ts')
+  const { examine } = await import('../../server/monitoring/diagnosis/examine.ts')
+  const { mergeRecoveries } = await import('../../server/monitoring/diagnosis/examine-recoveries.ts')
   const { renderRecoveries } = await import('../status/render-status.ts')
   const nodes = await askAllNodes(status.nodes, tls)
   const limits = { diskLatencyMs: flags.maxDiskLatency, roundTripMs: flags.maxRoundTrip }
   const needsQueries = nodes.some(({ answer }) => answer !== null && isSaturated(answer.status))
-  const { repeatNodeFlags } = await import('../target/settings.ts')
+  const { repeatNodeFlags } = await import('../../cli-support/target/settings.ts')
   const queries = needsQueries ? await askQueries(flags, context) : []
   const findings = examine(nodes, limits, queries, repeatNodeFlags(flags))
   const recoveries = mergeRecoveries(nodes.flatMap(({ answer }) => answer?.status ?? []))
-  const { describeProof } = await import('../../server/backup/describe-proof.ts')
+  const { describeProof } = await import('../../server/backup/service/describe-proof.ts')
   const proof = nodes.map(({ answer }) => answer?.status.backup?.proof).find((one) => one)
   const { length } = status.nodes
   const all = length === 1 ? 'the only node responds' : `all ${length} nodes respond`
@@ -85,8 +85,8 @@ async function runDoctor(flags: DoctorFlags, context: CommandContext): Promise<n
 
 /** Unlike the other checks, this needs a login. If it fails, the finding names no query. */
 async function askQueries(flags: DoctorFlags, context: CommandContext) {
-  const { findNode } = await import('../find-node.ts')
-  const { openSession } = await import('../data/cli-session.ts')
+  const { findNode } = await import('../../cli-support/find-node.ts')
+  const { openSession } = await import('../../cli-support/cli-session.ts')
   try {
     const session = await openSession(await findNode(flags, context), {})
     return (await session.call('activity').finally(() => session.close())).queries

@@ -1,8 +1,8 @@
 /** `holdfast drill`: rehearses faults and measures failovers on a temporary local cluster. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { durationKind, sizeKind, type ValueKind } from '../../runtime/options/value-kinds.ts'
-import type { RestoreDrillFlags } from '../backup/backup-flags.ts'
-import type { CommandContext } from '../command-context.ts'
+import type { RestoreDrillFlags } from '../../cli-support/backup/backup-flags.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { withConfigFlag } from '../../cli-support/node-flags.ts'
 import {
   type DrillPlan,
   FAULT_DRILLS,
@@ -15,9 +15,9 @@ import {
   type RecoveryStep,
   STANDBYS,
   TARGETS,
-} from '../drill/drill-plan.ts'
+} from '../../drills/drill-plan.ts'
+import { durationKind, sizeKind, type ValueKind } from '../../runtime/options/value-kinds.ts'
 import { durationFlag } from './duration-flag.ts'
-import { withConfigFlag } from './node-flags.ts'
 
 const OUTAGE_MS_DEFAULT = 20_000
 const OUTAGE = durationKind(1_000, 24 * 3_600_000)
@@ -41,7 +41,7 @@ export function addDrillCommand(
       .addOption(maxPauseFlag())
       .option('--json', 'print JSON, and the timeline on standard error')
       .action(async (flags: FaultDrillFlags) => {
-        const { runFaultDrills } = await import('../drill/run-fault-drills.ts')
+        const { runFaultDrills } = await import('../../drills/run-fault-drills.ts')
         finish(await runFaultDrills(drills, flags, context))
       })
   const names = Object.keys(FAULT_DRILLS) as FaultDrillName[]
@@ -74,7 +74,7 @@ function addRestoreCommand(drill: Command, context: CommandContext, finish: (cod
     .option('--scratch-dir <PATH>', 'where to create the scratch directory (default: TMPDIR)')
     .option('--json', 'print JSON')
     .action(async (flags: RestoreDrillFlags) => {
-      const { runRestoreDrill } = await import('../drill/restore-drill.ts')
+      const { runRestoreDrill } = await import('../../drills/restore-drill.ts')
       finish(await runRestoreDrill(flags, context))
     })
 }
@@ -119,7 +119,7 @@ function addRecoveryCommand(drill: Command, context: CommandContext, finish: (co
     .option('--json', 'print JSON, and the timeline on standard error')
     .addHelpText('after', `\nDrills:\n${summaries.join('\n')}`)
     .action(async (steps: readonly RecoveryStep[], flags: RecoveryDrillFlags) => {
-      const { runRecoveryDrills } = await import('../drill/run-recovery-drills.ts')
+      const { runRecoveryDrills } = await import('../../drills/run-recovery-drills.ts')
       finish(
         await runRecoveryDrills(
           steps.length > 0 ? steps : Object.keys(RECOVERY_DRILLS).map(parseStep),
@@ -141,7 +141,7 @@ function addQuorumLossCommand(drill: Command, context: CommandContext, finish: (
     .addOption(maxPauseFlag())
     .option('--json', 'print JSON, and the timeline on standard error')
     .action(async (flags: FaultDrillFlags) => {
-      const { runQuorumLossDrill } = await import('../drill/quorum-loss-drill.ts')
+      const { runQuorumLossDrill } = await import('../../drills/quorum-loss-drill.ts')
       finish(await runQuorumLossDrill(flags, context))
     })
 }
@@ -196,7 +196,7 @@ function addFailoverCommand(drill: Command, context: CommandContext, finish: (co
     )
     .option('--json', 'print JSON, with every round')
     .action(async (plan: DrillPlan) => {
-      const { runDrill } = await import('../drill/run-drill.ts')
+      const { runDrill } = await import('../../drills/run-drill.ts')
       finish(await runDrill(plan, context))
     })
 }

@@ -5,7 +5,7 @@ import path from 'node:path'
 import { test } from 'node:test'
 import { LIBRARY_ERRORS } from '../../api/library-errors.ts'
 import { isErrorName } from '../../base/errors/error-catalogue.ts'
-import type { CommandContext } from '../command-context.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
 import { explain } from './explain.ts'
 
 const SOURCE = path.join(import.meta.dirname, '../..')

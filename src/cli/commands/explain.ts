@@ -1,7 +1,7 @@
 /** `holdfast explain CODE`: what an error means and what to do about it. */
 import type { Command } from 'commander'
-import type { CommandContext } from '../command-context.ts'
-import { EXIT_FAILED, EXIT_OK } from '../command-context.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
 
 export function addExplainCommand(
   program: Command,
@@ -18,7 +18,7 @@ export function addExplainCommand(
 
 export async function explain(codeOrName: string, context: CommandContext): Promise<number> {
   const { errorNames, errorRow, explainCode } = await import('../../base/errors/error-catalogue.ts')
-  const { inLibraryTerms } = await import('../../collections/request/library-wording.ts')
+  const { inLibraryTerms } = await import('../../state/tables/request/library-wording.ts')
   const { suggest } = await import('../../base/display/suggest.ts')
   const { LIBRARY_ERRORS } = await import('../../api/library-errors.ts')
   const isAsked = (name: string): boolean => name.toLowerCase() === codeOrName.toLowerCase()

@@ -1,10 +1,10 @@
 /** `holdfast export`: writes data in formats that other programs can read. */
 
 import type { Command } from 'commander'
-import type { CommandContext } from '../command-context.ts'
-import type { ExportFlags } from '../export/export-collection.ts'
-import type { SqliteExportFlags } from '../export/export-sqlite.ts'
-import { repeatable, withNodeFlags, withOfflineFlag } from './node-flags.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { repeatable, withNodeFlags, withOfflineFlag } from '../../cli-support/node-flags.ts'
+import type { ExportFlags } from '../../transfer/export/export-collection.ts'
+import type { SqliteExportFlags } from '../../transfer/export/export-sqlite.ts'
 import { withFilterFlag } from './repeated-flags.ts'
 
 export function addExportCommand(
@@ -30,7 +30,7 @@ export function addExportCommand(
     .option('--database <NAME>', 'database of the table', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address, for forwarded ports')
     .action(async (name: string, flags: ExportFlags) => {
-      const { exportCollection } = await import('../export/export-collection.ts')
+      const { exportCollection } = await import('../../transfer/export/export-collection.ts')
       finish(await exportCollection(name, flags, context))
     })
   withOfflineFlag(withNodeFlags(parent.command('sqlite <FILE>')))
@@ -43,7 +43,7 @@ export function addExportCommand(
     .option('--database <NAME>', 'database of the tables', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address, for forwarded ports')
     .action(async (path: string, flags: SqliteExportFlags) => {
-      const { exportSqlite } = await import('../export/export-sqlite.ts')
+      const { exportSqlite } = await import('../../transfer/export/export-sqlite.ts')
       finish(await exportSqlite(path, flags, context))
     })
 }

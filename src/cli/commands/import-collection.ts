@@ -1,12 +1,12 @@
 /** The subcommands of `holdfast import` that fill collections. */
 import { type Command, InvalidArgumentError, Option } from 'commander'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { repeatable, withNodeFlags, withOfflineFlag } from '../../cli-support/node-flags.ts'
 import { expandHome } from '../../runtime/options/expand-home.ts'
-import type { CommandContext } from '../command-context.ts'
-import type { FileImportFlags } from '../import/files/file-source.ts'
-import type { MilvusImportFlags } from '../import/milvus-source.ts'
-import type { DatabaseImportFlags } from '../import/sql/import-database.ts'
-import { isLoss, LOSSES, type Loss } from '../import/sql/notes.ts'
-import { repeatable, withNodeFlags, withOfflineFlag } from './node-flags.ts'
+import type { FileImportFlags } from '../../transfer/import/files/file-source.ts'
+import type { MilvusImportFlags } from '../../transfer/import/milvus-source.ts'
+import type { DatabaseImportFlags } from '../../transfer/import/sql/import-database.ts'
+import { isLoss, LOSSES, type Loss } from '../../transfer/import/sql/notes.ts'
 
 type Finish = (code: number) => void
 /** The flags as Commander names them. */
@@ -51,7 +51,7 @@ export function addFileImport(parent: Command, context: CommandContext, finish: 
     )
     .option('--show-schema', 'print the inferred schema and import nothing')
     .action(async (paths: string[], { table, ...flags }: Parsed<FileImportFlags>) => {
-      const { importFiles } = await import('../import/files/file-source.ts')
+      const { importFiles } = await import('../../transfer/import/files/file-source.ts')
       finish(await importFiles(paths, { ...flags, collection: table }, context))
     })
 }
@@ -67,7 +67,7 @@ export function addMilvusImport(parent: Command, context: CommandContext, finish
     .option('--source-collection <NAME>', 'collection on the source (default: the value of --table)')
     .option('--source-database <NAME>', 'database on the source', 'default')
     .action(async ({ table, ...flags }: Parsed<MilvusImportFlags>) => {
-      const { importFromMilvus } = await import('../import/milvus-source.ts')
+      const { importFromMilvus } = await import('../../transfer/import/milvus-source.ts')
       finish(await importFromMilvus({ ...flags, collection: table }, context))
     })
 }
@@ -86,13 +86,15 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
         ),
       ],
       open: async (url: string, flags: DatabaseImportFlags) =>
-        (await import('../import/sql/postgres-database.ts')).openPostgres(url, flags),
+        (await import('../../transfer/import/sql/postgres-database.ts')).openPostgres(url, flags),
     },
     {
       usage: 'sqlite <FILE>',
       name: 'a SQLite file',
       open: async (path: string) =>
-        (await import('../import/sql/sqlite-database.ts')).openSqlite(expandHome(path, context.environment)),
+        (await import('../../transfer/import/sql/sqlite-database.ts')).openSqlite(
+          expandHome(path, context.environment),
+        ),
     },
   ]
   for (const { usage, name, open, options = [] } of sources) {
@@ -129,7 +131,7 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
       .option('--no-load', 'do not load the new tables')
       .action(async (location: string, parsed: Omit<DatabaseImportFlags, 'words'>) => {
         const flags = { ...parsed, words: [parent.name(), ...parent.args] }
-        const { importDatabase } = await import('../import/sql/import-database.ts')
+        const { importDatabase } = await import('../../transfer/import/sql/import-database.ts')
         finish(await importDatabase(() => open(location, flags), flags, context))
       })
   }

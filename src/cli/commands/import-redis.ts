@@ -1,8 +1,8 @@
 /** Defines the flags of `holdfast import redis`. */
 import type { Command } from 'commander'
-import type { CommandContext } from '../command-context.ts'
-import type { RedisImportFlags } from '../import/redis/import-redis.ts'
-import { withNodeFlags, withOfflineFlag } from './node-flags.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { withNodeFlags, withOfflineFlag } from '../../cli-support/node-flags.ts'
+import type { RedisImportFlags } from '../../transfer/import/redis/import-redis.ts'
 
 export function addRedisImport(
   parent: Command,
@@ -22,7 +22,7 @@ export function addRedisImport(
     .option('--match <PATTERN>', 'copy only the keys that match this glob pattern', '*')
     .option('--replace', 'overwrite keys and libraries that exist in Holdfast with other contents')
     .action(async (flags: RedisImportFlags) => {
-      const { importRedis } = await import('../import/redis/import-redis.ts')
+      const { importRedis } = await import('../../transfer/import/redis/import-redis.ts')
       finish(await importRedis(flags, context))
     })
 }

@@ -1,6 +1,6 @@
 /** `holdfast import`: one subcommand for each kind of source. */
 import type { Command } from 'commander'
-import type { CommandContext } from '../command-context.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
 import { addDatabaseImports, addFileImport, addMilvusImport } from './import-collection.ts'
 import { addRedisImport } from './import-redis.ts'
 

@@ -1,7 +1,7 @@
 /** `holdfast log-dump DIR`: prints a node's WAL, including corrupt records. */
 import type { Command } from 'commander'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { type DirectoryFlags, withDirectoryFlags } from './node-flags.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { type DirectoryFlags, withDirectoryFlags } from '../../cli-support/node-flags.ts'
 
 export type LogDumpFlags = DirectoryFlags & { readonly entries?: true }
 
@@ -24,8 +24,8 @@ export async function dump(flags: LogDumpFlags, context: CommandContext): Promis
   const { createNodeDisk } = await import('../../env-node/files/node-disk.ts')
   const { dumpLog } = await import('../../storage/log/log-dump.ts')
   const { LOG_DIRECTORY } = await import('../../storage/log/open-shared-log.ts')
-  const { reportError } = await import('../report-error.ts')
-  const { findDataDirectory } = await import('../target/settings.ts')
+  const { reportError } = await import('../../cli-support/report-error.ts')
+  const { findDataDirectory } = await import('../../cli-support/target/settings.ts')
   let disk: ReturnType<typeof createNodeDisk> | undefined
   try {
     disk = createNodeDisk({ directory: await findDataDirectory(flags, context) })

@@ -1,7 +1,7 @@
 /** `holdfast quarantine list|inspect|delete`: manages the corrupt files that a node has replaced. */
 import type { Command } from 'commander'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { type DirectoryFlags, withDirectoryFlags } from './node-flags.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { type DirectoryFlags, withDirectoryFlags } from '../../cli-support/node-flags.ts'
 
 export function addQuarantineCommand(
   program: Command,
@@ -19,7 +19,7 @@ export function addQuarantineCommand(
     flags: DirectoryFlags,
     work: (directory: string) => Promise<number>,
   ): Promise<void> => {
-    const { findDataDirectory } = await import('../target/settings.ts')
+    const { findDataDirectory } = await import('../../cli-support/target/settings.ts')
     const named = dataDir === undefined ? flags : { ...flags, dataDir }
     finish(await attempt(context, async () => work(await findDataDirectory(named, context))))
   }
@@ -45,8 +45,8 @@ export function addQuarantineCommand(
 
 async function list(directory: string, context: CommandContext): Promise<number> {
   const { listEvidence } = await import('../quarantine/evidence.ts')
-  const { renderColumns } = await import('../columns.ts')
-  const { showBytes } = await import('../show-values.ts')
+  const { renderColumns } = await import('../../cli-support/columns.ts')
+  const { showBytes } = await import('../../cli-support/show-values.ts')
   const found = await listEvidence(directory)
   const rows = found.map(({ name, bytes, since, why }) => [name, showBytes(bytes), since.toISOString(), why])
   context.write(
@@ -82,7 +82,7 @@ async function attempt(context: CommandContext, run: () => Promise<number>): Pro
   try {
     return await run()
   } catch (thrown) {
-    const { reportError } = await import('../report-error.ts')
+    const { reportError } = await import('../../cli-support/report-error.ts')
     reportError(context, 'cannot access the quarantine', thrown)
     return EXIT_FAILED
   }

@@ -1,6 +1,6 @@
 /** Flags that are given more than once. Commander keeps only the last value, unless the flag is `repeatable`. */
 import type { Command } from 'commander'
-import { repeatable } from './node-flags.ts'
+import { repeatable } from '../../cli-support/node-flags.ts'
 
 /** Returns a set that receives a warning for each value that parsing overrides. The warnings omit the values, which may be secrets. */
 export function watchRepeatedFlags(command: Command): ReadonlySet<string> {
@@ -51,7 +51,7 @@ export function withFilterFlag(
 
 /** Each filter must parse alone, because one such as `a) or (b` would escape its parentheses. */
 async function joinFilters(command: Command, filters: readonly string[]): Promise<string> {
-  const { parseSyntax } = await import('../../collections/filter/syntax/parse-syntax.ts')
+  const { parseSyntax } = await import('../../state/tables/filter/syntax/parse-syntax.ts')
   const terms = filters.filter((filter, at) => {
     try {
       return parseSyntax(filter, new Map()) !== null

@@ -1,7 +1,7 @@
 /** `holdfast resume`: retries failed storage immediately. */
 import type { Command } from 'commander'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { type NodeFlags, withNodeFlags } from './node-flags.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { type NodeFlags, withNodeFlags } from '../../cli-support/node-flags.ts'
 
 export function addResumeCommand(
   program: Command,
@@ -18,9 +18,9 @@ export function addResumeCommand(
 }
 
 async function resume(flags: NodeFlags, context: CommandContext): Promise<number> {
-  const { askNode } = await import('../ask-node.ts')
-  const { findNode } = await import('../find-node.ts')
-  const { reportError } = await import('../report-error.ts')
+  const { askNode } = await import('../../cli-support/ask-node.ts')
+  const { findNode } = await import('../../cli-support/find-node.ts')
+  const { reportError } = await import('../../cli-support/report-error.ts')
   try {
     await askNode(await findNode(flags, context), ['RESUME'])
     context.write('storage is healthy\n')

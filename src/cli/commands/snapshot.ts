@@ -1,8 +1,8 @@
 /** `holdfast snapshot`: table snapshots and restore jobs of a running cluster. */
 import type { Command } from 'commander'
-import type { CommandContext } from '../command-context.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { withNodeFlags } from '../../cli-support/node-flags.ts'
 import type { SnapshotAction, SnapshotFlags } from '../snapshot/snapshot-commands.ts'
-import { withNodeFlags } from './node-flags.ts'
 
 export function addSnapshotCommand(
   program: Command,

@@ -1,7 +1,7 @@
 /** `holdfast start`: runs a node until it is stopped. The flags are generated from the option table. */
 import { type Command, Option } from 'commander'
+import type { CommandContext } from '../../cli-support/command-context.ts'
 import { OPTION_NAMES, type OptionName, specOf } from '../../runtime/options/option-table.ts'
-import type { CommandContext } from '../command-context.ts'
 import { watchRepeatedFlags } from './repeated-flags.ts'
 
 export function addStartCommand(

@@ -2,8 +2,8 @@
 
 import type { Command } from 'commander'
 import { StorageError, toStorageError } from '../../base/errors/errors.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { type NodeFlags, withNodeFlags } from './node-flags.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { type NodeFlags, withNodeFlags } from '../../cli-support/node-flags.ts'
 
 const WATCH_INTERVAL_MS = 1_000
 /** Moves the cursor home and clears the screen below it, which redraws without flicker. */
@@ -28,8 +28,8 @@ export function addStatusCommand(
 export async function showStatus(flags: StatusFlags, context: CommandContext): Promise<number> {
   const { renderStatus } = await import('../status/render-status.ts')
   const { withAllGroups } = await import('../status/all-groups.ts')
-  const { reportError } = await import('../report-error.ts')
-  const { findStatus } = await import('../find-node.ts')
+  const { reportError } = await import('../../cli-support/report-error.ts')
+  const { findStatus } = await import('../../cli-support/find-node.ts')
   const redraw = flags.watch === true && flags.json !== true ? REDRAW : ''
   for (;;) {
     const status = await findStatus(flags, context)

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { pathToFileURL } from 'node:url'
 import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
 import type { ObjectStoreAbilities } from '../../env/object-store.ts'
-import type { CommandContext } from '../command-context.ts'
 import { checkStore, printAbilities } from './store-check.ts'
 
 type Result = { readonly code: number; readonly out: string; readonly err: string }

@@ -1,8 +1,8 @@
 /** `holdfast store check URL`: checks that an object store is usable, and which features it supports. */
 import type { Command } from 'commander'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
 import type { ObjectStoreAbilities } from '../../env/object-store.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
 
 /** The deadline of each call. It is short because the command is interactive. */
 const DEADLINE_MS = 10_000
@@ -53,7 +53,7 @@ export function addStoreCommand(
 
 export async function checkStore(url: string, context: CommandContext): Promise<number> {
   const { createObjectStores } = await import('../../env-node/object-store/open-object-store.ts')
-  const { reportError } = await import('../report-error.ts')
+  const { reportError } = await import('../../cli-support/report-error.ts')
   try {
     const { createNodeClock } = await import('../../env-node/node-clock.ts')
     const { createNodeRandom } = await import('../../env-node/node-random.ts')
@@ -62,7 +62,7 @@ export async function checkStore(url: string, context: CommandContext): Promise<
       random: createNodeRandom(),
       settings: { attemptsMax: 2, deadlineMs: DEADLINE_MS },
     })
-    const { storeUrl } = await import('../target/store-location.ts')
+    const { storeUrl } = await import('../../cli-support/target/store-location.ts')
     const store = await stores.open(storeUrl(url, context))
     try {
       const abilities = await store.probe()
@@ -86,7 +86,7 @@ export async function printAbilities(
   abilities: ObjectStoreAbilities,
   context: CommandContext,
 ): Promise<number> {
-  const { renderColumns } = await import('../columns.ts')
+  const { renderColumns } = await import('../../cli-support/columns.ts')
   const names = Object.keys(ABILITIES) as Ability[]
   const rows = names.map((name) => [ABILITIES[name].what, abilities[name] ? 'yes' : 'NO'])
   context.write(renderColumns(['FEATURE', 'SUPPORTED'], rows))

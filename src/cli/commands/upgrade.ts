@@ -1,8 +1,8 @@
 /** `holdfast upgrade …`: shows, holds and releases the cluster version during a rolling upgrade. */
 import type { Command } from 'commander'
-import type { CommandContext } from '../command-context.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { withNodeFlags } from '../../cli-support/node-flags.ts'
 import type { UpgradeFlags } from '../upgrade/run-upgrade.ts'
-import { withNodeFlags } from './node-flags.ts'
 
 const ACTIONS = [
   ['status', 'Show the cluster version and the versions that each node supports.'],

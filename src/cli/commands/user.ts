@@ -1,10 +1,10 @@
 /** `holdfast user create`: a user with only the permissions that an application needs. */
 import type { Command, Option } from 'commander'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { reportError } from '../report-error.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { repeatable, withNodeFlags } from '../../cli-support/node-flags.ts'
+import { reportError } from '../../cli-support/report-error.ts'
 import type { UserFlags } from '../user/create-user.ts'
 import { ACTIONS } from '../user/permissions.ts'
-import { repeatable, withNodeFlags } from './node-flags.ts'
 
 const EXAMPLE = `
 Example:

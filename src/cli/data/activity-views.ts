@@ -3,7 +3,7 @@ import { checkLimit } from '../../api/browse/read-command.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallNode } from '../../api/operations/table.ts'
 import { showText } from '../../base/display/show-bytes.ts'
-import { type Cell, renderColumns } from '../columns.ts'
+import { type Cell, renderColumns } from '../../cli-support/columns.ts'
 import type { View, ViewFlags } from './view.ts'
 
 type OfTable = { readonly database: string; readonly table: string }

@@ -7,7 +7,7 @@ import type { CallNode } from '../../api/operations/table.ts'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
 import { parseShown, showBytes, textOf } from '../../base/display/show-bytes.ts'
 import { showAge } from '../../base/display/show-quantity.ts'
-import { renderColumns } from '../columns.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
 import type { View, ViewFlags } from './view.ts'
 
 export async function findKeys(

@@ -7,7 +7,9 @@ import type { CallNode } from '../../api/operations/table.ts'
 import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
 import { parseShown, showBytes } from '../../base/display/show-bytes.ts'
 import { showAge } from '../../base/display/show-quantity.ts'
-import { BATCH_JOBS_MAX } from '../../kv/types/queue/queue-limits.ts'
+import type { CliSession } from '../../cli-support/cli-session.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import { BATCH_JOBS_MAX } from '../../state/keys/types/queue/queue-limits.ts'
 import {
   describeLimits,
   JOB_STATES,
@@ -17,9 +19,7 @@ import {
   type QueueCounts,
   type ScheduleReply,
   type Settings,
-} from '../../kv/types/queue/queue-stats.ts'
-import { renderColumns } from '../columns.ts'
-import type { CliSession } from './cli-session.ts'
+} from '../../state/keys/types/queue/queue-stats.ts'
 import { continuation, findKeys, toJson, valueToJson } from './key-views.ts'
 import { renderTable, type View, type ViewFlags } from './view.ts'
 

@@ -1,6 +1,6 @@
 /** Code shared by the views of keys, queues and collections. */
 import { shorten } from '../../api/browse/display.ts'
-import { type Cell, renderColumns } from '../columns.ts'
+import { type Cell, renderColumns } from '../../cli-support/columns.ts'
 
 export type ViewFlags = {
   readonly [Name in

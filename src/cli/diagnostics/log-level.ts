@@ -1,11 +1,11 @@
 /** Shows the log level of one node, or overrides it for a limited time. */
 import { showDuration } from '../../base/display/show-quantity.ts'
 import type { LogLevel } from '../../base/log-levels.ts'
+import { askNode } from '../../cli-support/ask-node.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { findNode } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
 import type { LogLevelState } from '../../redis/monitoring/diagnostics-request.ts'
-import { askNode } from '../ask-node.ts'
-import type { CommandContext } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode } from '../find-node.ts'
 
 export type LogLevelFlags = NodeFlags & { readonly duration: number; readonly json?: true }
 

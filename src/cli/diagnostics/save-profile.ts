@@ -1,11 +1,11 @@
 /** Asks a node for a profile, shows the progress and saves the result. */
 import { showDuration } from '../../base/display/show-quantity.ts'
+import { askNode } from '../../cli-support/ask-node.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { findNode } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { createProgressBar } from '../../cli-support/progress-bar.ts'
 import type { ProfileRequest } from '../../redis/monitoring/diagnostics-request.ts'
-import { askNode } from '../ask-node.ts'
-import type { CommandContext } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode } from '../find-node.ts'
-import { createProgressBar } from '../progress-bar.ts'
 import { datedName, writeOutput } from './output-file.ts'
 
 const REPLY_TIMEOUT_MS = 30_000

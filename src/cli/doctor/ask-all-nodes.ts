@@ -2,12 +2,12 @@
 
 import { connect } from 'node:net'
 import { toStorageError } from '../../base/errors/errors.ts'
+import { askStatus } from '../../cli-support/fetch-status.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
 import { type Address, socketTarget, UNBOUND_PORT } from '../../env/network.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
-import type { Answer, Examined } from '../../server/diagnosis/examine.ts'
+import type { Answer, Examined } from '../../server/monitoring/diagnosis/examine.ts'
 import type { NodeSummary } from '../../server/monitoring/node-status.ts'
-import { askStatus } from '../status/fetch-status.ts'
 
 const CONNECT_TIMEOUT_MS = 2_000
 

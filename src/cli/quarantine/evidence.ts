@@ -7,7 +7,7 @@ import { readdir, readFile, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { inspectEngine } from '../../env-node/engine/inspect-engine.ts'
 import { createNodeDisk } from '../../env-node/files/node-disk.ts'
-import { DATA_EVIDENCE } from '../../server/discovery/rebuild-record.ts'
+import { DATA_EVIDENCE } from '../../server/placement/discovery/rebuild-record.ts'
 import { dumpLog } from '../../storage/log/log-dump.ts'
 
 const LOG_EVIDENCE = 'log/evidence'

@@ -1,18 +1,18 @@
 /** The text output of `holdfast snapshot`. */
 
-import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
-import { inLibraryTerms } from '../../collections/request/library-wording.ts'
-import type { QualifiedName } from '../../collections/snapshot/snapshot-state.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { counted, showBytes } from '../../cli-support/show-values.ts'
+import { repeatNodeFlags } from '../../cli-support/target/settings.ts'
 import type {
   GarbageReport,
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from '../../server/collections/snapshots/snapshot-info.ts'
-import { renderColumns } from '../columns.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { counted, showBytes } from '../show-values.ts'
-import { repeatNodeFlags } from '../target/settings.ts'
+} from '../../server/tables/service/snapshot-info.ts'
+import { DEFAULT_DATABASE } from '../../state/tables/catalog/collections.ts'
+import { inLibraryTerms } from '../../state/tables/request/library-wording.ts'
+import type { QualifiedName } from '../../state/tables/snapshot/snapshot-state.ts'
 
 export function qualified({ database, collection }: QualifiedName): string {
   return database === DEFAULT_DATABASE ? collection : `${collection} (database ${database})`

@@ -1,17 +1,17 @@
 /** The implementations of the `holdfast snapshot` subcommands. */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { openForReading } from '../../cli-support/target/open-for-reading.ts'
+import { storeUrl } from '../../cli-support/target/store-location.ts'
 import { parseDuration } from '../../runtime/options/quantities.ts'
 import type {
   GarbageReport,
   RestoreInfo,
   SnapshotDetails,
   SnapshotInfo,
-} from '../../server/collections/snapshots/snapshot-info.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import { reportError } from '../report-error.ts'
-import { openForReading } from '../target/open-for-reading.ts'
-import { storeUrl } from '../target/store-location.ts'
+} from '../../server/tables/service/snapshot-info.ts'
+import { DEFAULT_DATABASE } from '../../state/tables/catalog/collections.ts'
 import {
   qualified,
   renderGarbage,

@@ -5,15 +5,15 @@
  */
 import { setTimeout as delay } from 'node:timers/promises'
 import { storageError, toStorageError } from '../../base/errors/errors.ts'
-import { inLibraryTerms } from '../../collections/request/library-wording.ts'
+import { askNode, type NodeTarget } from '../../cli-support/ask-node.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { findNode } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { createProgressBar } from '../../cli-support/progress-bar.ts'
 import type { SnapshotSubcommand } from '../../redis/server-facts.ts'
-import { type RestoreMode } from '../../server/collections/snapshots/snapshot-api.ts'
-import type { RestoreInfo } from '../../server/collections/snapshots/snapshot-info.ts'
-import { askNode, type NodeTarget } from '../ask-node.ts'
-import type { CommandContext } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode } from '../find-node.ts'
-import { createProgressBar } from '../progress-bar.ts'
+import { type RestoreMode } from '../../server/backup/snapshots/snapshot-api.ts'
+import type { RestoreInfo } from '../../server/tables/service/snapshot-info.ts'
+import { inLibraryTerms } from '../../state/tables/request/library-wording.ts'
 import { renderRestored } from './render-snapshots.ts'
 
 const POLL_MS = 100

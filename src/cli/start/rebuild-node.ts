@@ -3,6 +3,7 @@
  * (docs/operations/moving-hosts.md). replace-data.ts makes the replacement crash-safe.
  */
 import { resolve } from 'node:path'
+import type { CommandContext } from '../../cli-support/command-context.ts'
 import type { Logger } from '../../env/logger.ts'
 import { randomHex } from '../../env/random.ts'
 import { inDataDirectory } from '../../runtime/restore/in-data-directory.ts'
@@ -12,10 +13,9 @@ import {
   settleReplacement,
   writeReason,
 } from '../../runtime/restore/replace-data.ts'
-import { readRebuildRecord, successorOf } from '../../server/discovery/rebuild-record.ts'
-import { describeStale } from '../../server/discovery/stale-directory.ts'
+import { readRebuildRecord, successorOf } from '../../server/placement/discovery/rebuild-record.ts'
+import { describeStale } from '../../server/placement/discovery/stale-directory.ts'
 import { readIdentity, writeIdentity } from '../../storage/identity.ts'
-import type { CommandContext } from '../command-context.ts'
 
 /** False if the directory is not marked as stale, in which case nothing changes. */
 export function quarantineStaleData(path: string, context: CommandContext, logger: Logger): Promise<boolean> {

@@ -7,6 +7,16 @@
 
 import { resolve } from 'node:path'
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
+import {
+  type CommandContext,
+  EXIT_FAILED,
+  EXIT_INTERRUPTED,
+  EXIT_OK,
+  EXIT_REMOVED,
+} from '../../cli-support/command-context.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { watchStopSignals } from '../../cli-support/stop-signals.ts'
+import { tuneCollector } from '../../cli-support/tune-collector.ts'
 import type { HttpHandler } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
 import { realPathOf } from '../../env-node/files/real-path.ts'
@@ -19,17 +29,7 @@ import type { OptionName } from '../../runtime/options/option-table.ts'
 import type { ResolvedOptions } from '../../runtime/options/resolved-options.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
 import { type Runtime, startRuntime } from '../../runtime/start-runtime.ts'
-import { isCorruption } from '../../server/backup/sole-corruption.ts'
-import {
-  type CommandContext,
-  EXIT_FAILED,
-  EXIT_INTERRUPTED,
-  EXIT_OK,
-  EXIT_REMOVED,
-} from '../command-context.ts'
-import { reportError } from '../report-error.ts'
-import { watchStopSignals } from './stop-signals.ts'
-import { tuneCollector } from './tune-collector.ts'
+import { isCorruption } from '../../server/backup/service/sole-corruption.ts'
 
 const answer: HttpHandler = async ({ path }) => ({
   status: path === '/livez' ? 200 : 503,

@@ -1,9 +1,10 @@
 /** A node reports only its own replicas, recoveries and Milvus address; its peers supply the rest. */
+
+import { askStatus } from '../../cli-support/fetch-status.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
-import { mergeRecoveries } from '../../server/diagnosis/examine-recoveries.ts'
-import { newestOfGroups } from '../../server/diagnosis/newest-of-groups.ts'
+import { mergeRecoveries } from '../../server/monitoring/diagnosis/examine-recoveries.ts'
+import { newestOfGroups } from '../../server/monitoring/diagnosis/newest-of-groups.ts'
 import type { NodeStatus } from '../../server/monitoring/node-status.ts'
-import { askStatus } from './fetch-status.ts'
 
 /**
  * The timeout for a peer that is asked only for its Milvus address and recoveries. It is short, so that a stalled peer does not delay the

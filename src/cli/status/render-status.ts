@@ -1,9 +1,10 @@
 /** Renders the output of `holdfast status`. Pure. */
 
 import { CONTROL_GROUP } from '../../base/ids.ts'
+import { type Cell, renderColumns } from '../../cli-support/columns.ts'
+import { counted, showBytes, showUptime } from '../../cli-support/show-values.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
-import { RECOVERY_ALERTS } from '../../server/alerts/recovery-rules.ts'
-import type { BalanceStatus, UnreachableNode } from '../../server/balance/balance-status.ts'
+import { RECOVERY_ALERTS } from '../../server/monitoring/alerts/recovery-rules.ts'
 import type {
   GroupStatus,
   NodeStatus,
@@ -11,8 +12,7 @@ import type {
   ReplicaStatus,
 } from '../../server/monitoring/node-status.ts'
 import type { ReplicaRecoveryStatus } from '../../server/monitoring/recovery-progress.ts'
-import { type Cell, renderColumns } from '../columns.ts'
-import { counted, showBytes, showUptime } from '../show-values.ts'
+import type { BalanceStatus, UnreachableNode } from '../../server/placement/balance/balance-status.ts'
 import { renderVersionLine } from '../upgrade/version-line.ts'
 
 export function renderStatus(status: NodeStatus): string {

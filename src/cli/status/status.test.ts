@@ -7,6 +7,9 @@ import { STATUS as HEALTHY, LOCAL, RECOVERY } from '../../../test/support/node-s
 import { StorageError } from '../../base/errors/errors.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
 import { makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import { askStatus } from '../../cli-support/fetch-status.ts'
+import { findStatus } from '../../cli-support/find-node.ts'
+import { showBytes, showUptime } from '../../cli-support/show-values.ts'
 import type { HttpResponse } from '../../env/http.ts'
 import type { Logger } from '../../env/logger.ts'
 import { listenHttp } from '../../env-node/network/http-server.ts'
@@ -17,10 +20,7 @@ import {
   writeEndpoints,
 } from '../../runtime/endpoints-file.ts'
 import type { NodeStatus, NodeSummary } from '../../server/monitoring/node-status.ts'
-import { findStatus } from '../find-node.ts'
-import { showBytes, showUptime } from '../show-values.ts'
 import { withAllGroups } from './all-groups.ts'
-import { askStatus } from './fetch-status.ts'
 import { renderStatus, showSlots } from './render-status.ts'
 
 const N1 = makeNodeId('n1')

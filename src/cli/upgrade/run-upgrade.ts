@@ -1,13 +1,17 @@
 /** Sends HOLDFAST.UPGRADE to a node and prints the cluster's versions. */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { askNode, type NodeTarget } from '../../cli-support/ask-node.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../../cli-support/command-context.ts'
+import { findNode } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { reportError } from '../../cli-support/report-error.ts'
 import type { UpgradeAction } from '../../redis/server-facts.ts'
-import { agreedVersion, type ClusterVersions, upgradeBlockers } from '../../server/upgrade/upgrade-status.ts'
-import { askNode, type NodeTarget } from '../ask-node.ts'
-import { renderColumns } from '../columns.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_OK } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode } from '../find-node.ts'
-import { reportError } from '../report-error.ts'
+import {
+  agreedVersion,
+  type ClusterVersions,
+  upgradeBlockers,
+} from '../../server/control/upgrade/upgrade-status.ts'
 import { renderVersionLine } from './version-line.ts'
 
 export type UpgradeFlags = NodeFlags & { readonly json?: boolean }

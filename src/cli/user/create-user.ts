@@ -6,16 +6,16 @@
  * complete. Running the command again with `--replace` finishes an interrupted run.
  */
 import { randomBytes } from 'node:crypto'
-import { passwordDigest } from '../../auth/edits.ts'
-import { ADMIN_ROLE, isBuiltInUser, PUBLIC_ROLE } from '../../auth/model.ts'
 import { utf8ToBytes } from '../../base/bytes.ts'
+import { askNode, isPasswordRequired, type NodeTarget } from '../../cli-support/ask-node.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
+import { findNode } from '../../cli-support/find-node.ts'
+import type { NodeFlags } from '../../cli-support/node-flags.ts'
+import { findLogin } from '../../cli-support/target/settings.ts'
 import { type Entity, encodeGrant, type GrantEntity, nameIn } from '../../milvus/rbac/grant-codec.ts'
-import { askNode, isPasswordRequired, type NodeTarget } from '../ask-node.ts'
-import type { CommandContext } from '../command-context.ts'
-import type { NodeFlags } from '../commands/node-flags.ts'
-import { findNode } from '../find-node.ts'
-import { connectMilvus, type MilvusConnection } from '../import/milvus-connection.ts'
-import { findLogin } from '../target/settings.ts'
+import { passwordDigest } from '../../state/auth/edits.ts'
+import { ADMIN_ROLE, isBuiltInUser, PUBLIC_ROLE } from '../../state/auth/model.ts'
+import { connectMilvus, type MilvusConnection } from '../../transfer/import/milvus-connection.ts'
 import { badFlag, type PermissionFlags, type Permissions, permissionsOf } from './permissions.ts'
 
 export type UserFlags = NodeFlags &

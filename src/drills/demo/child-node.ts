@@ -9,7 +9,7 @@ import type { Readable } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { type Endpoints, readEndpoints } from '../../runtime/endpoints-file.ts'
-import { ALLOCATOR, YOUNG_SPACE } from '../process-settings.js'
+import { ALLOCATOR, YOUNG_SPACE } from '../../runtime/process-settings.js'
 
 const SERVE_TIMEOUT_MS = 60_000
 const READY_PATTERN = / is serving: /
@@ -45,7 +45,7 @@ export type ChildOptions = {
 /** The arguments with which Node.js runs this program again. */
 export function holdfastArguments(
   words: readonly string[],
-  program: URL = new URL('../main.js', import.meta.url),
+  program: URL = new URL('../../cli/main.js', import.meta.url),
 ): string[] {
   return [...process.execArgv, fileURLToPath(program), ...words]
 }

@@ -7,16 +7,21 @@
  */
 import assert from 'node:assert/strict'
 import { storageError } from '../../base/errors/errors.ts'
+import { openSession } from '../../cli-support/cli-session.ts'
+import { renderColumns } from '../../cli-support/columns.ts'
+import {
+  type CommandContext,
+  EXIT_FAILED,
+  EXIT_INTERRUPTED,
+  EXIT_OK,
+} from '../../cli-support/command-context.ts'
+import { findNode } from '../../cli-support/find-node.ts'
+import { reportError } from '../../cli-support/report-error.ts'
+import { type StopSignals, watchStopSignals } from '../../cli-support/stop-signals.ts'
+import { quoteForShell } from '../../cli-support/target/settings.ts'
 import type { Endpoints } from '../../runtime/endpoints-file.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { showAddress } from '../../runtime/options/value-kinds.ts'
-import { renderColumns } from '../columns.ts'
-import { type CommandContext, EXIT_FAILED, EXIT_INTERRUPTED, EXIT_OK } from '../command-context.ts'
-import { openSession } from '../data/cli-session.ts'
-import { findNode } from '../find-node.ts'
-import { reportError } from '../report-error.ts'
-import { type StopSignals, watchStopSignals } from '../start/stop-signals.ts'
-import { quoteForShell } from '../target/settings.ts'
 import { type ChildNode, describeExit, startChild } from './child-node.ts'
 import {
   DEFAULT_PORTS,

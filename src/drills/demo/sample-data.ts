@@ -2,7 +2,7 @@
 import type { Row } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallNode } from '../../api/operations/table.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
+import { isError, type Reply } from '../../state/keys/reply.ts'
 
 /** The key that is written last. If it exists, the samples are not loaded again, which preserves the user's changes to them. */
 const MARKER = 'shop:motto'

@@ -5,7 +5,7 @@
  *   graph          as usearch saves it; see graph-validator.ts
  *   quantiser      see scalar-quantizer.ts; empty if the graph has no 8-bit codes
  *   product space  see product-space.ts; empty unless the metric is IP
- *   row IDs        see collections/view/search/index-labels.ts
+ *   row IDs        see state/tables/view/search/index-labels.ts
  *   magic          8 bytes   'HFNEARBY'
  *   version        u32       3
  *   metric         u32       0 L2, 1 IP, 2 COSINE, 3 HAMMING

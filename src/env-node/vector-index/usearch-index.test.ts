@@ -16,16 +16,16 @@ import { after, describe, it } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { crc32 } from '../../base/checksum.ts'
 import { isCorruption } from '../../base/errors/errors.ts'
-import { toNumbers } from '../../collections/distance/to-numbers.ts'
-import { VectorArena } from '../../collections/distance/vector-arena.ts'
-import { VectorTable } from '../../collections/distance/vector-table.ts'
-import { DataType } from '../../collections/schema.ts'
 import {
   INDEX_SETTINGS,
   type IndexMetric,
   type IndexShape,
   type VectorBatch,
 } from '../../env/nearest-index.ts'
+import { toNumbers } from '../../state/tables/distance/to-numbers.ts'
+import { VectorArena } from '../../state/tables/distance/vector-arena.ts'
+import { VectorTable } from '../../state/tables/distance/vector-table.ts'
+import { DataType } from '../../state/tables/schema.ts'
 import { createIndexBuilder } from './index-builder.ts'
 import { createUsearchIndexes } from './usearch-index.ts'
 

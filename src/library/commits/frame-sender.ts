@@ -8,7 +8,7 @@
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Member, MemberAnswer } from '../../api/operations/commit-operations.ts'
 import type { CallNode } from '../../api/operations/table.ts'
-import type { Placement } from '../../server/collections/commits/commit-request.ts'
+import type { Placement } from '../../server/tables/commits/commit-request.ts'
 import type { DropSignal } from '../abortable.ts'
 import { BatchBackoff } from '../backoff.ts'
 import { GroupRoutes } from './group-routes.ts'

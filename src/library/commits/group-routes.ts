@@ -7,8 +7,8 @@ import { isDeepStrictEqual } from 'node:util'
 import { isPlainObject } from '../../api/arguments.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { partsOf } from '../../api/write-arguments.ts'
-import { bucketOf } from '../../collections/sharding.ts'
-import type { Placement } from '../../server/collections/commits/commit-request.ts'
+import type { Placement } from '../../server/tables/commits/commit-request.ts'
+import { bucketOf } from '../../state/tables/sharding.ts'
 
 const TABLES_MAX = 4_096
 

@@ -13,7 +13,7 @@ import { sizeOf } from '../../api/operations/value-size.ts'
 import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { Queue } from '../../base/containers/queue.ts'
-import { hasCrossRouteDependency } from '../../kv/outbox/command-dependencies.ts'
+import { hasCrossRouteDependency } from '../../state/keys/outbox/command-dependencies.ts'
 import type { DropSignal } from '../abortable.ts'
 import type { NodeTransport } from '../transport.ts'
 import {

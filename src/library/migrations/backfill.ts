@@ -24,7 +24,7 @@ import {
   COMPOSITE_KEY_NAME,
   compositeKey,
   valueInKey,
-} from '../../collections/sharding.ts'
+} from '../../state/tables/sharding.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
 import { declaredFields } from '../tables/collections.ts'

@@ -3,7 +3,7 @@
  * them. A batch is sent at the end of the current tick, or before the handle's next call, which keeps the call order.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
+import { isError, type Reply } from '../../state/keys/reply.ts'
 import type { Transport } from '../transport.ts'
 import { BATCH_JOBS } from './queue-calls.ts'
 

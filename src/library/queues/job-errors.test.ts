@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ERROR_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { ERROR_BYTES_MAX } from '../../state/keys/types/queue/queue-limits.ts'
 import { describeError } from './job-errors.ts'
 
 test('the stored error has a line for each cause that its message does not quote', () => {

@@ -2,7 +2,7 @@
 import { format, inspect, types } from 'node:util'
 import type { JobInfo } from '../../api/queue-types.ts'
 import { showText } from '../../base/display/show-bytes.ts'
-import { ERROR_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { ERROR_BYTES_MAX } from '../../state/keys/types/queue/queue-limits.ts'
 import { hasCode } from './queue-calls.ts'
 
 const SHORTAGE_DELAY_MS_MAX = 30_000

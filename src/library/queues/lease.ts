@@ -3,7 +3,7 @@ import type { Argument } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Job } from '../../api/queue-types.ts'
-import { JOB_DATA_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { JOB_DATA_BYTES_MAX } from '../../state/keys/types/queue/queue-limits.ts'
 import { describeError } from './job-errors.ts'
 import { BATCH_JOBS, checkDuration, type JobReply, jobInfoOf, type QueueCall } from './queue-calls.ts'
 

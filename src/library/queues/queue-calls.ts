@@ -7,14 +7,14 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import { toJsonText } from '../../api/json-text.ts'
 import type { BatchOptions, JobInfo, JobOptions, JobState, QueueOptions } from '../../api/queue-types.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { parseExactJson } from '../../collections/values/exact-json.ts'
-import type { Reply } from '../../kv/reply.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import {
   INT32_MAX,
   JOB_DATA_BYTES_MAX,
   NAME_BYTES_MAX,
   TIME_MS_MAX,
-} from '../../kv/types/queue/queue-limits.ts'
+} from '../../state/keys/types/queue/queue-limits.ts'
+import { parseExactJson } from '../../state/tables/values/exact-json.ts'
 import { decodeReply, encodeCommand } from '../keys.ts'
 import type { NodeTransport } from '../transport.ts'
 

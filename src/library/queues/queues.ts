@@ -6,8 +6,8 @@ import { checkOptions, invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { JobState, Queue, Queues, ScheduleInfo, ScheduleOptions } from '../../api/queue-types.ts'
 import type { ReadOptions } from '../../api/value-types.ts'
-import { parseId } from '../../kv/types/queue/job-ids.ts'
-import { BATCH_JOBS_MAX, SCHEDULE_NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import { parseId } from '../../state/keys/types/queue/job-ids.ts'
+import { BATCH_JOBS_MAX, SCHEDULE_NAME_BYTES_MAX } from '../../state/keys/types/queue/queue-limits.ts'
 import {
   JOB_STATES,
   parseFailure,
@@ -15,7 +15,7 @@ import {
   parseStats,
   type ScheduleReply,
   statOf,
-} from '../../kv/types/queue/queue-stats.ts'
+} from '../../state/keys/types/queue/queue-stats.ts'
 import { abortable, droppable, signalOf, withoutSignal } from '../abortable.ts'
 import { AtomicBuilder } from '../atomic.ts'
 import type { HandleTransport } from '../handle-policy.ts'

@@ -16,7 +16,7 @@ import type { Job, JobInfo, QueueWorker, WorkOptions } from '../../api/queue-typ
 import { backoff } from '../../base/backoff.ts'
 import { type ClientEnv, delay } from '../../client/client-env.ts'
 import type { Timer } from '../../env/clock.ts'
-import { HANDLER_TIMEOUT } from '../../kv/types/queue/queue-stats.ts'
+import { HANDLER_TIMEOUT } from '../../state/keys/types/queue/queue-stats.ts'
 import { AtomicBuilder } from '../atomic.ts'
 import type { HandlePolicy } from '../handle-policy.ts'
 import { trace } from '../tracing.ts'

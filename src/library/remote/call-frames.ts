@@ -12,8 +12,8 @@ import { FailoverError } from '../../client/failover-error.ts'
 import type { RequestId } from '../../client/request-ids.ts'
 import { ReplyError } from '../../client/resp-connection.ts'
 import { isRespError, type RespError, type RespReply } from '../../client/resp-parser.ts'
-import { RequestError } from '../../collections/request/request-error.ts'
-import { decodeByteString, withEncoding } from '../../collections/values/value-codec.ts'
+import { RequestError } from '../../state/tables/request/request-error.ts'
+import { decodeByteString, withEncoding } from '../../state/tables/values/value-codec.ts'
 import { errorOf } from '../reply-error.ts'
 
 /** The maximum size of one chunk of a call. It equals the lowest allowed value of `proto-max-bulk-len`. */
@@ -65,7 +65,7 @@ export function errorReplyIn([verdict, result]: Outcome): RespError | null {
 
 /** Whether a node refused this attempt of a write, because the date of its request ID is far from the node's own clock. */
 export function isSessionExpired(outcome: Outcome): boolean {
-  // A frame reports the refusal as an unknown outcome (server/collections/queue/send-atomic.ts).
+  // A frame reports the refusal as an unknown outcome (server/tables/queue/send-atomic.ts).
   if (outcome[0] === 'unknown') return outcome[1].message.includes('refused the request ID: SESSIONEXPIRED ')
   return isRespError(outcome[1]) && outcome[1].text.startsWith('SESSIONEXPIRED the session')
 }

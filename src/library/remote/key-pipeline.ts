@@ -34,7 +34,7 @@ import { ReplyError, type RespConnection } from '../../client/resp-connection.ts
 import { isRespError, type RespReply } from '../../client/resp-parser.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
-import { SESSION_OVERTAKEN } from '../../kv/sessions/ordered-session.ts'
+import { SESSION_OVERTAKEN } from '../../state/keys/sessions/ordered-session.ts'
 import {
   callWords,
   decodeOutcome,

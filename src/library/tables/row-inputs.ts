@@ -9,9 +9,9 @@ import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import type { SchemaField } from '../../api/field-types.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { CHECKED_BYTES_MIN } from '../../base/memory-plan.ts'
-import { DataType } from '../../collections/schema.ts'
-import { narrow } from '../../collections/values/exact-json.ts'
-import { parseTimestamp } from '../../collections/values/timestamps.ts'
+import { DataType } from '../../state/tables/schema.ts'
+import { narrow } from '../../state/tables/values/exact-json.ts'
+import { parseTimestamp } from '../../state/tables/values/timestamps.ts'
 import { admitCopy } from '../copy-admission.ts'
 
 /**

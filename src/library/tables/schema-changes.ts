@@ -2,7 +2,7 @@
 
 import type { SchemaChanges } from '../../api/alter-types.ts'
 import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
-import { HASH_TAG_PROPERTY } from '../../collections/catalog/hash-tag.ts'
+import { HASH_TAG_PROPERTY } from '../../state/tables/catalog/hash-tag.ts'
 import { abortable } from '../abortable.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { currentStep } from '../migrations/running-step.ts'

@@ -2,7 +2,7 @@
 import { isDate } from 'node:util/types'
 import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import type { Where } from '../../api/where-types.ts'
-import { showValue } from '../../collections/values/bad-value.ts'
+import { showValue } from '../../state/tables/values/bad-value.ts'
 import type { Transport } from '../transport.ts'
 
 const PLAIN_TYPES = ['string', 'number', 'bigint', 'boolean']

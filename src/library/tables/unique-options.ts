@@ -4,7 +4,7 @@ import { isPlainObject } from '../../api/arguments.ts'
 import type { SchemaField } from '../../api/field-types.ts'
 import type { Unique, UniqueOptions } from '../../api/value-types.ts'
 import type { Where } from '../../api/where-types.ts'
-import { identifyingRule } from '../../collections/catalog/constraints.ts'
+import { identifyingRule } from '../../state/tables/catalog/constraints.ts'
 import type { HandleOptions } from '../field-rules.ts'
 import { equalTo } from './strict-conditions.ts'
 

@@ -1,8 +1,8 @@
 /** REST routes for collections, their fields, and analyzers. */
 import { Buffer } from 'node:buffer'
 import { z } from 'zod'
-import { RequestError } from '../../collections/request/request-error.ts'
-import { stringifyExactJson } from '../../collections/values/exact-json.ts'
+import { RequestError } from '../../state/tables/request/request-error.ts'
+import { stringifyExactJson } from '../../state/tables/values/exact-json.ts'
 import type { CollectionSchemaMessage, KeyValue } from '../messages.ts'
 import { rowCountOf, type Statistics } from './catalog-routes.ts'
 import { createCollection } from './create-collection.ts'

@@ -5,9 +5,9 @@
  * Failure model: the indexes are validated first. If a later RPC still fails, the message says that the collection exists.
  */
 import { z } from 'zod'
-import { metricsOf } from '../../collections/catalog/index-types.ts'
-import { DataType, isVector } from '../../collections/schema.ts'
-import { typeName } from '../../collections/type-names.ts'
+import { metricsOf } from '../../state/tables/catalog/index-types.ts'
+import { DataType, isVector } from '../../state/tables/schema.ts'
+import { typeName } from '../../state/tables/type-names.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage } from '../messages.ts'
 import { decodeSchema } from '../schema-codec.ts'
 import { agreed, checkIndexes, INDEX_PARAMS, type IndexRequest } from './index-routes.ts'

@@ -1,6 +1,6 @@
 /** Converts `exprParams`, the values for the `{name}` placeholders of a filter, to Milvus' template values. */
 import { Buffer } from 'node:buffer'
-import { stringifyExactJson } from '../../collections/values/exact-json.ts'
+import { stringifyExactJson } from '../../state/tables/values/exact-json.ts'
 import type { TemplateArrayMessage, TemplateValueMessage } from '../messages.ts'
 import { packLongs } from '../packed.ts'
 import { invalid } from './rest-error.ts'

@@ -1,9 +1,9 @@
 /** REST routes for indexes. */
 import { z } from 'zod'
-import { checkIndex } from '../../collections/catalog/index-types.ts'
-import { isSamePath } from '../../collections/catalog/json-index-path.ts'
-import { DataType, type Field } from '../../collections/schema.ts'
-import { stringifyExactJson } from '../../collections/values/exact-json.ts'
+import { checkIndex } from '../../state/tables/catalog/index-types.ts'
+import { isSamePath } from '../../state/tables/catalog/json-index-path.ts'
+import { DataType, type Field } from '../../state/tables/schema.ts'
+import { stringifyExactJson } from '../../state/tables/values/exact-json.ts'
 import { checkIndexParameters } from '../index-parameters.ts'
 import type { KeyValue } from '../messages.ts'
 import { invalid, RestCode, RestError } from './rest-error.ts'

@@ -1,7 +1,7 @@
 /** A REST route validates a JSON body, calls the RPCs that gRPC clients would call, and shapes their replies. */
 import { z } from 'zod'
-import type { Field } from '../../collections/schema.ts'
-import { isJsonObject, stringifyExactJson } from '../../collections/values/exact-json.ts'
+import type { Field } from '../../state/tables/schema.ts'
+import { isJsonObject, stringifyExactJson } from '../../state/tables/values/exact-json.ts'
 import type { KeyValue } from '../messages.ts'
 import { RestCode, RestError } from './rest-error.ts'
 

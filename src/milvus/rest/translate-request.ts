@@ -4,9 +4,9 @@
  * Failure model: rejects with a `RestError` for the client; any other error is a bug.
  */
 import { TextDecoder } from 'node:util'
-import { DEFAULT_DATABASE } from '../../collections/catalog/collections.ts'
-import { RequestError } from '../../collections/request/request-error.ts'
-import { parseExactJson, stringifyExactJson } from '../../collections/values/exact-json.ts'
+import { DEFAULT_DATABASE } from '../../state/tables/catalog/collections.ts'
+import { RequestError } from '../../state/tables/request/request-error.ts'
+import { parseExactJson, stringifyExactJson } from '../../state/tables/values/exact-json.ts'
 import type { Status } from '../status.ts'
 import { CATALOG_ROUTES } from './catalog-routes.ts'
 import { COLLECTION_ROUTES } from './collection-routes.ts'

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { encodeRequest } from '../../../test/compatibility/differential/resp-request.ts'
 import { connectStubbed, createStubServer } from '../../../test/compatibility/differential/stub-connection.ts'
-import { OK } from '../../kv/reply.ts'
+import { OK } from '../../state/keys/reply.ts'
 import { REDIS_COMMANDS } from '../redis-commands.ts'
 
 /** A connection of `default`, on a server with the admin `boss` and the restricted user `app`. */

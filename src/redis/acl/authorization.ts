@@ -2,13 +2,14 @@
  * Applies a user's permissions to a connection: to each command, again at EXEC, and to subscriptions and blocked
  * commands when the users change. The admin role allows everything.
  */
-import { type AuditEvent, cachedPerPermissions, type Principal } from '../../auth/access.ts'
+
 import type { ByteString } from '../../base/bytes.ts'
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { storageError } from '../../base/errors/errors.ts'
-import type { CommandInfo } from '../../kv/command-info.ts'
-import { type ErrorReply, error } from '../../kv/reply.ts'
-import { needsLua } from '../../kv/script/script-names.ts'
+import { type AuditEvent, cachedPerPermissions, type Principal } from '../../state/auth/access.ts'
+import type { CommandInfo } from '../../state/keys/command-info.ts'
+import { type ErrorReply, error } from '../../state/keys/reply.ts'
+import { needsLua } from '../../state/keys/script/script-names.ts'
 import { originOf, principalOf } from '../authentication.ts'
 import type { TableEntry } from '../command-table.ts'
 import { clientLine } from '../commands/client-line.ts'

@@ -1,6 +1,6 @@
 /** Applies a connection's permissions, limits and database to the Redis commands inside a HOLDFAST.CALL. */
 import type { ByteString } from '../../base/bytes.ts'
-import { type ErrorReply, error } from '../../kv/reply.ts'
+import { type ErrorReply, error } from '../../state/keys/reply.ts'
 import type { TableEntry } from '../command-table.ts'
 import type { RedisConnectionOptions } from '../connection-contract.ts'
 import type { DataRequest, ParsedCommand } from '../data-request.ts'

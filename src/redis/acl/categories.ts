@@ -1,5 +1,5 @@
 /** ACL categories, and the command names that a rule may use. */
-import type { CommandFlag, CommandInfo } from '../../kv/command-info.ts'
+import type { CommandFlag, CommandInfo } from '../../state/keys/command-info.ts'
 
 /** In the order of ACL CAT. */
 export const CATEGORIES: readonly string[] = (

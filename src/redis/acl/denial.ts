@@ -1,6 +1,6 @@
 /** Why a command was denied, and the replies that say so. Clients match on Redis' texts, so they are verbatim. */
 import type { ByteString } from '../../base/bytes.ts'
-import { type ErrorReply, error } from '../../kv/reply.ts'
+import { type ErrorReply, error } from '../../state/keys/reply.ts'
 
 export type Denial = {
   /** `role`: the command requires the admin role. `sort`: BY or GET without read access to all keys. */

@@ -1,7 +1,8 @@
 /** Users as ACL LIST and ACL GETUSER show them. Stored hashes are salted and secret, so a placeholder stands for each. */
-import { type AccessState, DEFAULT_USER, ROOT_USER, type User } from '../../auth/model.ts'
+
 import type { ByteString } from '../../base/bytes.ts'
-import type { Reply } from '../../kv/reply.ts'
+import { type AccessState, DEFAULT_USER, ROOT_USER, type User } from '../../state/auth/model.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { channelRules, commandRules, keyRules, type Selector } from './selector.ts'
 import { parseStoredRules, printRules, type UserRules } from './user-rules.ts'
 

@@ -3,9 +3,9 @@
  * keys and channels. Gateways use it for connections, and leaders for the commands of a script.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import type { CommandInfo } from '../../kv/command-info.ts'
-import { commandKeys } from '../../kv/command-keys.ts'
-import { matchesGlob } from '../../kv/keyspace/glob.ts'
+import type { CommandInfo } from '../../state/keys/command-info.ts'
+import { commandKeys } from '../../state/keys/command-keys.ts'
+import { matchesGlob } from '../../state/keys/keyspace/glob.ts'
 import { lowerCase } from '../lower-case.ts'
 import { categoriesOf } from './categories.ts'
 import { KeyAccess, PRIVILEGES, type Privilege } from './command-privileges.ts'

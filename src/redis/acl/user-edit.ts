@@ -1,8 +1,9 @@
 /** Translates the modifiers of ACL SETUSER into an edit of the replicated user. Errors never quote a password. */
-import { type PasswordEdit, passwordDigest, type UserEdit } from '../../auth/edits.ts'
-import type { User } from '../../auth/model.ts'
+
 import type { ByteString } from '../../base/bytes.ts'
-import { type ErrorReply, error } from '../../kv/reply.ts'
+import { type PasswordEdit, passwordDigest, type UserEdit } from '../../state/auth/edits.ts'
+import type { User } from '../../state/auth/model.ts'
+import { type ErrorReply, error } from '../../state/keys/reply.ts'
 import type { CommandCatalog } from '../command-catalog.ts'
 import { lowerCase } from '../lower-case.ts'
 import { applyUserRule, emptyRules, parseStoredRules, storedRules, type UserRules } from './user-rules.ts'

@@ -1,9 +1,16 @@
 /** The ACL subcommands that read or change the replicated users. Each delays the connection's next command. */
-import type { Principal } from '../../auth/access.ts'
-import { type AccessEdit, AccessRefused } from '../../auth/edits.ts'
-import { ACCESS_LIMITS, type AccessState, ADMIN_ROLE, findNamed, isBuiltInUser } from '../../auth/model.ts'
+
 import type { ByteString } from '../../base/bytes.ts'
-import { type ErrorReply, error, OK, type Reply } from '../../kv/reply.ts'
+import type { Principal } from '../../state/auth/access.ts'
+import { type AccessEdit, AccessRefused } from '../../state/auth/edits.ts'
+import {
+  ACCESS_LIMITS,
+  type AccessState,
+  ADMIN_ROLE,
+  findNamed,
+  isBuiltInUser,
+} from '../../state/auth/model.ts'
+import { type ErrorReply, error, OK, type Reply } from '../../state/keys/reply.ts'
 import { explainDenial } from '../acl/denial.ts'
 import { type ShownUser, shownUsers, userLine, userReply } from '../acl/describe-user.ts'
 import { RuleChecker } from '../acl/rule-checker.ts'

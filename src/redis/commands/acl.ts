@@ -1,8 +1,8 @@
 /** ACL: the container, and the subcommands that a node answers from its own state. */
 import type { ByteString } from '../../base/bytes.ts'
-import { NOT_AN_INTEGER, wrongArity } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import { error, OK, type Reply } from '../../kv/reply.ts'
+import { NOT_AN_INTEGER, wrongArity } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import { error, OK, type Reply } from '../../state/keys/reply.ts'
 import type { AclLogEntry } from '../acl/acl-log.ts'
 import { CATEGORIES, categoriesOf } from '../acl/categories.ts'
 import { lowerCase } from '../lower-case.ts'

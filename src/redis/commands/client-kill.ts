@@ -1,8 +1,8 @@
 /** CLIENT KILL address | option value …: closes connections. An invalid option closes none. */
 import type { ByteString } from '../../base/bytes.ts'
-import { SYNTAX_ERROR } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import { type ErrorReply, error, OK } from '../../kv/reply.ts'
+import { SYNTAX_ERROR } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import { type ErrorReply, error, OK } from '../../state/keys/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 import { type RedisSession, userOf } from '../redis-session.ts'

@@ -1,8 +1,8 @@
 /** CLIENT LIST [TYPE type] | [ID id …]: the open connections, one per line. */
 import type { ByteString } from '../../base/bytes.ts'
-import { SYNTAX_ERROR } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
+import { SYNTAX_ERROR } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import { type ErrorReply, error, type Reply } from '../../state/keys/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 import type { RedisSession } from '../redis-session.ts'

@@ -1,9 +1,9 @@
 /** CLIENT REPLY, PAUSE, UNPAUSE and UNBLOCK. */
 import type { ByteString } from '../../base/bytes.ts'
-import type { CommandFlag } from '../../kv/command-info.ts'
-import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import { error, NIL_ARRAY, OK } from '../../kv/reply.ts'
+import type { CommandFlag } from '../../state/keys/command-info.ts'
+import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import { error, NIL_ARRAY, OK } from '../../state/keys/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandHandler, type RedisCommandSpec } from '../redis-command-spec.ts'
 

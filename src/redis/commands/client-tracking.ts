@@ -1,8 +1,8 @@
 /** CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO: client-side caching. */
 import type { ByteString } from '../../base/bytes.ts'
-import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import { type ErrorReply, error, OK, type Reply } from '../../kv/reply.ts'
+import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import { type ErrorReply, error, OK, type Reply } from '../../state/keys/reply.ts'
 import { isAdmin } from '../acl/authorization.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandHandler, type RedisCommandSpec } from '../redis-command-spec.ts'

@@ -1,7 +1,7 @@
 /** CLIENT: the subcommands that name, inspect and manage connections. */
 import type { ByteString } from '../../base/bytes.ts'
-import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
-import { error, OK, type Reply } from '../../kv/reply.ts'
+import { SYNTAX_ERROR, wrongArity } from '../../state/keys/errors.ts'
+import { error, OK, type Reply } from '../../state/keys/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'
 import { BAD_CLIENT_NAME } from '../redis-errors.ts'

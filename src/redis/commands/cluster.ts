@@ -6,9 +6,9 @@
  * because the control group decides placement.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { wrongArity } from '../../kv/errors.ts'
-import { error, type Reply } from '../../kv/reply.ts'
-import { slotOf } from '../../kv/slot.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import { error, type Reply } from '../../state/keys/reply.ts'
+import { slotOf } from '../../state/keys/slot.ts'
 import { type ClusterView, clusterFacts, nodeLines, shardRows, slotRows } from '../cluster-view.ts'
 import { machineSubcommand } from '../machine-subcommand.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'

@@ -1,6 +1,6 @@
 /** The reply formats of COMMAND INFO and COMMAND DOCS. */
-import type { CommandInfo } from '../../kv/command-info.ts'
-import type { Reply } from '../../kv/reply.ts'
+import type { CommandInfo } from '../../state/keys/command-info.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { categoriesOf } from '../acl/categories.ts'
 import type { CatalogEntry } from '../command-catalog.ts'
 

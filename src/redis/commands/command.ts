@@ -1,9 +1,9 @@
 /** COMMAND: command introspection for redis-cli and cluster clients. */
 import type { ByteString } from '../../base/bytes.ts'
-import { arityFits, commandKeys } from '../../kv/command-keys.ts'
-import { SYNTAX_ERROR } from '../../kv/errors.ts'
-import { matchesGlob } from '../../kv/keyspace/glob.ts'
-import { error, type Reply } from '../../kv/reply.ts'
+import { arityFits, commandKeys } from '../../state/keys/command-keys.ts'
+import { SYNTAX_ERROR } from '../../state/keys/errors.ts'
+import { matchesGlob } from '../../state/keys/keyspace/glob.ts'
+import { error, type Reply } from '../../state/keys/reply.ts'
 import { categoriesOf } from '../acl/categories.ts'
 import type { CatalogEntry, CommandCatalog } from '../command-catalog.ts'
 import { lowerCase } from '../lower-case.ts'

@@ -1,9 +1,9 @@
 /** CONFIG: reads and changes the parameters in `redis-configuration.ts`. */
 import type { ByteString } from '../../base/bytes.ts'
-import type { CommandFlag } from '../../kv/command-info.ts'
-import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
-import { matchesGlob } from '../../kv/keyspace/glob.ts'
-import { error, OK, type Reply } from '../../kv/reply.ts'
+import type { CommandFlag } from '../../state/keys/command-info.ts'
+import { SYNTAX_ERROR, wrongArity } from '../../state/keys/errors.ts'
+import { matchesGlob } from '../../state/keys/keyspace/glob.ts'
+import { error, OK, type Reply } from '../../state/keys/reply.ts'
 import { audit, isAdmin, requireAdminRole } from '../acl/authorization.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'

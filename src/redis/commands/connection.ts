@@ -1,8 +1,8 @@
 /** The small commands that test a connection or change its state. */
 
-import { wrongArity } from '../../kv/errors.ts'
-import { parseDatabase } from '../../kv/keyspace/databases.ts'
-import { OK, status } from '../../kv/reply.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import { parseDatabase } from '../../state/keys/keyspace/databases.ts'
+import { OK, status } from '../../state/keys/reply.ts'
 import { stopPushes } from '../monitoring/command-observers.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

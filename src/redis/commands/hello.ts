@@ -1,10 +1,11 @@
 /** HELLO [2|3 [AUTH user password] [SETNAME name]] and AUTH [user] password. A wrong option or password changes nothing. */
-import { DEFAULT_USER } from '../../auth/model.ts'
+
 import type { ByteString } from '../../base/bytes.ts'
 import { REDIS_VERSION } from '../../base/version.ts'
-import { SYNTAX_ERROR } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import { type ErrorReply, error, OK, type Reply } from '../../kv/reply.ts'
+import { DEFAULT_USER } from '../../state/auth/model.ts'
+import { SYNTAX_ERROR } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import { type ErrorReply, error, OK, type Reply } from '../../state/keys/reply.ts'
 import { logIn, needsAuthentication } from '../authentication.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'

@@ -1,7 +1,7 @@
 /** HOLDFAST.BACKUP: starts a backup on this node and reports its progress. `holdfast backup` uses it. */
 
 import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
-import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
+import { SYNTAX_ERROR, wrongArity } from '../../state/keys/errors.ts'
 import { lowerCase } from '../lower-case.ts'
 import {
   describeCommand,

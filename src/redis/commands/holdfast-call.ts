@@ -1,8 +1,8 @@
 /** HOLDFAST.CALL carries the operations of the library's `connect()` (docs/internals/formats/library-calls.md). */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { CALL_VERSION } from '../../base/version.ts'
-import type { DedupTag } from '../../kv/command.ts'
-import { type ErrorReply, error } from '../../kv/reply.ts'
+import type { DedupTag } from '../../state/keys/command.ts'
+import { type ErrorReply, error } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 import { parseTag } from './holdfast-once.ts'
 

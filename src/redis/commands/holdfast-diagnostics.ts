@@ -1,7 +1,7 @@
 /** HOLDFAST.DIAGNOSTICS: diagnoses this node's process. `holdfast profile`, `log-level` and `support-bundle` use it. */
 import { LOG_LEVELS } from '../../base/log-levels.ts'
-import { wrongArity } from '../../kv/errors.ts'
-import { error } from '../../kv/reply.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import { error } from '../../state/keys/reply.ts'
 import {
   LOG_OVERRIDE_MS_MAX,
   PROFILE_KINDS,

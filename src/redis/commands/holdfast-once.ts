@@ -3,9 +3,9 @@
  * replicated session, so that a retry through any node returns the first reply instead of executing again.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import type { DedupTag } from '../../kv/command.ts'
-import { type ErrorReply, error } from '../../kv/reply.ts'
-import { isAboutAllKeys } from '../../kv/slots/command-slots.ts'
+import type { DedupTag } from '../../state/keys/command.ts'
+import { type ErrorReply, error } from '../../state/keys/reply.ts'
+import { isAboutAllKeys } from '../../state/keys/slots/command-slots.ts'
 import type { CommandTable, TableEntry } from '../command-table.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 

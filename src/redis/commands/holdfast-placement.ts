@@ -1,8 +1,8 @@
 /** HOLDFAST.PLACEMENT: shows and changes the nodes, groups and slot assignments. `holdfast cluster` uses it. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
-import { NOT_AN_INTEGER, SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import type { Reply } from '../../kv/reply.ts'
+import { NOT_AN_INTEGER, SYNTAX_ERROR, wrongArity } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import {
   describeCommand,

@@ -1,6 +1,6 @@
 /** HOLDFAST.RECOVER: recovers the groups that have lost their quorum. `holdfast cluster recover` uses it. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
-import { SYNTAX_ERROR, wrongArity } from '../../kv/errors.ts'
+import { SYNTAX_ERROR, wrongArity } from '../../state/keys/errors.ts'
 import { lowerCase } from '../lower-case.ts'
 import {
   describeCommand,

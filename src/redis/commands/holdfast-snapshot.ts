@@ -1,6 +1,6 @@
 /** HOLDFAST.SNAPSHOT: collection snapshots and restore jobs. Replies are JSON. `holdfast snapshot` uses it. */
 import { bytesToUtf8 } from '../../base/bytes.ts'
-import { wrongArity } from '../../kv/errors.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
 import {
   describeCommand,
   helpReply,

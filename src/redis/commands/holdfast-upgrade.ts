@@ -1,5 +1,5 @@
 /** HOLDFAST.UPGRADE: shows, holds and releases the cluster version. `holdfast upgrade` uses it. */
-import { wrongArity } from '../../kv/errors.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
 import {
   describeCommand,
   helpReply,

@@ -1,7 +1,7 @@
 /** INFO [section …]: the Redis fields that apply to Holdfast, and a Holdfast section. */
 import type { ByteString } from '../../base/bytes.ts'
 import { REDIS_VERSION } from '../../base/version.ts'
-import type { Reply } from '../../kv/reply.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 import type { ServerFacts } from '../server-facts.ts'

@@ -1,6 +1,6 @@
 /** LATENCY: none of the events that Redis monitors occur in Holdfast. SLOWLOG and the metrics report latency instead. */
-import { wrongArity } from '../../kv/errors.ts'
-import { EMPTY_ARRAY, error, type Reply } from '../../kv/reply.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import { EMPTY_ARRAY, error, type Reply } from '../../state/keys/reply.ts'
 import {
   describeCommand,
   helpReply,

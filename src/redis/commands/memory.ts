@@ -1,6 +1,6 @@
 /** MEMORY: the disk usage of a key, and the memory usage of the process. */
-import { wrongArity } from '../../kv/errors.ts'
-import type { Reply } from '../../kv/reply.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { machineSubcommand } from '../machine-subcommand.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'
 import type { ServerFacts } from '../server-facts.ts'

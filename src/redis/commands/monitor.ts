@@ -1,5 +1,5 @@
 /** MONITOR */
-import { OK } from '../../kv/reply.ts'
+import { OK } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 export const MONITOR: RedisCommandSpec = {

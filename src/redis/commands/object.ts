@@ -1,5 +1,5 @@
 /** OBJECT: metadata about a value. */
-import { wrongArity } from '../../kv/errors.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
 import { machineSubcommand } from '../machine-subcommand.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'
 

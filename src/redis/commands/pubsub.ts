@@ -1,6 +1,6 @@
 /** PUBSUB: the subscriptions of all reachable nodes. */
-import { wrongArity } from '../../kv/errors.ts'
-import { error, type Reply } from '../../kv/reply.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import { error, type Reply } from '../../state/keys/reply.ts'
 import {
   describeCommand,
   helpReply,

@@ -1,6 +1,6 @@
 /** SCRIPT and FUNCTION: the containers, and the subcommands that the connection answers itself. */
-import { wrongArity } from '../../kv/errors.ts'
-import { error, OK } from '../../kv/reply.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import { error, OK } from '../../state/keys/reply.ts'
 import { machineSubcommand } from '../machine-subcommand.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'
 

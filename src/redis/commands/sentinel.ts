@@ -1,7 +1,7 @@
 /** SENTINEL and ROLE: the queries with which Sentinel clients find a node. Raft decides failovers, so nothing is configurable. */
 import type { ByteString } from '../../base/bytes.ts'
-import { wrongArity } from '../../kv/errors.ts'
-import { error, NIL_ARRAY, type Reply, status } from '../../kv/reply.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import { error, NIL_ARRAY, type Reply, status } from '../../state/keys/reply.ts'
 import type { ClusterNode } from '../cluster-view.ts'
 import {
   describeCommand,

@@ -1,7 +1,7 @@
 /** The small commands that report on the server. */
 
 import { REDIS_VERSION } from '../../base/version.ts'
-import type { Reply } from '../../kv/reply.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 /** TIME: this server's clock, as seconds and microseconds. */

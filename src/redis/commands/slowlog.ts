@@ -1,8 +1,8 @@
 /** SLOWLOG: recent slow commands, with the latency that their clients saw. */
 import type { ByteString } from '../../base/bytes.ts'
-import { wrongArity } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import { error, OK, type Reply } from '../../kv/reply.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import { error, OK, type Reply } from '../../state/keys/reply.ts'
 import type { SlowCommand } from '../monitoring/command-statistics.ts'
 import {
   describeCommand,

@@ -1,6 +1,6 @@
 /** The operator's commands for this node's storage. */
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
-import { error, OK } from '../../kv/reply.ts'
+import { error, OK } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 /** RESUME: retries failed storage immediately, without waiting for the backoff. */

@@ -1,5 +1,5 @@
 /** XGROUP and XINFO: containers whose subcommands the state machine executes. */
-import { wrongArity } from '../../kv/errors.ts'
+import { wrongArity } from '../../state/keys/errors.ts'
 import { machineSubcommand } from '../machine-subcommand.ts'
 import { describeCommand, helpReply, type RedisCommandSpec } from '../redis-command-spec.ts'
 

@@ -1,7 +1,7 @@
 /** SUBSCRIBE, PSUBSCRIBE, SSUBSCRIBE and their UNSUBSCRIBE commands. Each name gets its own confirmation. */
 import type { ByteString } from '../../base/bytes.ts'
-import type { CommandInfo } from '../../kv/command-info.ts'
-import type { Reply } from '../../kv/reply.ts'
+import type { CommandInfo } from '../../state/keys/command-info.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 import type { Subscriber, SubscriptionKind } from '../subscriptions.ts'
 

@@ -1,5 +1,5 @@
 /** The commands that begin, guard and end a transaction. */
-import { error, OK } from '../../kv/reply.ts'
+import { error, OK } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 const NESTED = error('ERR MULTI calls can not be nested')

@@ -6,9 +6,9 @@
  * for more.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { NOT_AN_INTEGER } from '../../kv/errors.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
-import { type ErrorReply, error } from '../../kv/reply.ts'
+import { NOT_AN_INTEGER } from '../../state/keys/errors.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
+import { type ErrorReply, error } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 
 const BAD_TIMEOUT = error('ERR timeout is not an integer or out of range')

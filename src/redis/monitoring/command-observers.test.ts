@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { encodeRequest } from '../../../test/compatibility/differential/resp-request.ts'
 import { connectStubbed, createStubServer } from '../../../test/compatibility/differential/stub-connection.ts'
-import { OK, type Reply } from '../../kv/reply.ts'
+import { OK, type Reply } from '../../state/keys/reply.ts'
 import { REDIS_COMMANDS } from '../redis-commands.ts'
 
 const invalidation = (key: string): string => `>2\r\n$10\r\ninvalidate\r\n*1\r\n$${key.length}\r\n${key}\r\n`

@@ -4,7 +4,7 @@ import { test } from 'node:test'
 import { redisErrorLine } from '../../base/errors/error-edges.ts'
 import { storageError } from '../../base/errors/errors.ts'
 import { OperationLatencies } from '../../base/operation-latencies.ts'
-import { error, OK, type Reply } from '../../kv/reply.ts'
+import { error, OK, type Reply } from '../../state/keys/reply.ts'
 import { REDIS_COMMANDS } from '../redis-commands.ts'
 import { CommandStatistics, type SlowLogSettings } from './command-statistics.ts'
 

@@ -3,8 +3,8 @@
  * reply: nil or an empty reply is a miss. Unlike in Redis, that includes an absent field of an existing key.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import type { CommandInfo } from '../../kv/command-info.ts'
-import type { Reply } from '../../kv/reply.ts'
+import type { CommandInfo } from '../../state/keys/command-info.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 
 export type LookupCounts = { hits: number; misses: number }
 export type LookupCounter = (counts: LookupCounts, reply: Reply, args: readonly ByteString[]) => void

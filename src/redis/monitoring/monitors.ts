@@ -1,7 +1,7 @@
 /** The connections of this node that have sent MONITOR, and the line that they receive for each command. */
 import type { ByteString } from '../../base/bytes.ts'
-import type { CommandInfo } from '../../kv/command-info.ts'
-import { parseDatabase } from '../../kv/keyspace/databases.ts'
+import type { CommandInfo } from '../../state/keys/command-info.ts'
+import { parseDatabase } from '../../state/keys/keyspace/databases.ts'
 import type { CatalogEntry } from '../command-catalog.ts'
 import type { RedisSession } from '../redis-session.ts'
 import type { QueuedCommand } from '../transactions/client-transaction.ts'

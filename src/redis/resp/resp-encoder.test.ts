@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { error, NIL_ARRAY, OK, type Reply, status } from '../../kv/reply.ts'
+import { error, NIL_ARRAY, OK, type Reply, status } from '../../state/keys/reply.ts'
 import { appendReply, encodeReply, MAX_REPLY_DEPTH } from './resp-encoder.ts'
 
 const GOLDEN: readonly (readonly [name: string, reply: Reply, resp2: string, resp3: string])[] = [

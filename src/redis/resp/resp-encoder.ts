@@ -30,7 +30,7 @@ import {
   type PairsReply,
   type Reply,
   type SetReply,
-} from '../../kv/reply.ts'
+} from '../../state/keys/reply.ts'
 
 export type RespVersion = 2 | 3
 

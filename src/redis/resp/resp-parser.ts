@@ -19,7 +19,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type ByteString, EMPTY_BYTES } from '../../base/bytes.ts'
-import { parseInteger } from '../../kv/numbers/integers.ts'
+import { parseInteger } from '../../state/keys/numbers/integers.ts'
 import { splitInlineRequest } from './inline-request.ts'
 import { appendNameByte, KNOWN_NAME_BYTES_MAX, type KnownNames } from './known-names.ts'
 

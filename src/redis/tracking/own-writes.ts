@@ -5,7 +5,7 @@
  * it did.
  */
 import type { ByteString } from '../../base/bytes.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
+import { isError, type Reply } from '../../state/keys/reply.ts'
 import { lowerCase } from '../lower-case.ts'
 
 type Proof = (reply: Reply, args: readonly ByteString[]) => boolean

@@ -1,8 +1,8 @@
 /** Adds the keys that a tracking connection reads to the tracking table, and invalidates those that it writes. */
 import type { ByteString } from '../../base/bytes.ts'
-import { commandKeys } from '../../kv/command-keys.ts'
-import type { Reply } from '../../kv/reply.ts'
-import { needsLua } from '../../kv/script/script-names.ts'
+import { commandKeys } from '../../state/keys/command-keys.ts'
+import type { Reply } from '../../state/keys/reply.ts'
+import { needsLua } from '../../state/keys/script/script-names.ts'
 import type { TableEntry } from '../command-table.ts'
 import type { DataRequest } from '../data-request.ts'
 import type { QueuedCommand } from '../transactions/client-transaction.ts'

@@ -5,8 +5,8 @@
  * Memory is bounded: beyond its limits the table invalidates and forgets the oldest keys.
  */
 
-import type { Principal } from '../../auth/access.ts'
 import type { ByteString } from '../../base/bytes.ts'
+import type { Principal } from '../../state/auth/access.ts'
 import { encodePush } from '../resp/resp-encoder.ts'
 import type { Subscriber } from '../subscriptions.ts'
 import { OwnWrites } from './own-writes.ts'

@@ -8,9 +8,9 @@ import {
   type StubConnection,
 } from '../../../test/compatibility/differential/stub-connection.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { kvCommands } from '../../kv/command-table.ts'
-import { error, NIL_ARRAY, OK, type Reply } from '../../kv/reply.ts'
-import { TRANSACTION_COMMANDS_MAX } from '../../kv/transactions/transaction-limits.ts'
+import { kvCommands } from '../../state/keys/command-table.ts'
+import { error, NIL_ARRAY, OK, type Reply } from '../../state/keys/reply.ts'
+import { TRANSACTION_COMMANDS_MAX } from '../../state/keys/transactions/transaction-limits.ts'
 import type { CatalogEntry } from '../command-catalog.ts'
 import type { DataRequest } from '../data-request.ts'
 import { REDIS_COMMANDS } from '../redis-commands.ts'

@@ -4,9 +4,12 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
-import type { WatchedKey } from '../../kv/command.ts'
-import { type ErrorReply, error, type Reply, status } from '../../kv/reply.ts'
-import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../kv/transactions/transaction-limits.ts'
+import type { WatchedKey } from '../../state/keys/command.ts'
+import { type ErrorReply, error, type Reply, status } from '../../state/keys/reply.ts'
+import {
+  TRANSACTION_COMMANDS_MAX,
+  WATCHED_KEYS_MAX,
+} from '../../state/keys/transactions/transaction-limits.ts'
 import type { CatalogEntry } from '../command-catalog.ts'
 
 /** Limits the total argument size, because a transaction is one log entry and one message between nodes. */

@@ -1,8 +1,8 @@
 /** Splits a MULTI queue between the state machine and the connection, and joins their replies again. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
-import { parseDatabase } from '../../kv/keyspace/databases.ts'
-import type { Reply } from '../../kv/reply.ts'
+import { parseDatabase } from '../../state/keys/keyspace/databases.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import type { TableEntry } from '../command-table.ts'
 import { isPublish, type ParsedCommand } from '../data-request.ts'
 import { isDeferred, type LateReply, settle } from '../redis-command-spec.ts'

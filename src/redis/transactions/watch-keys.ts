@@ -1,7 +1,7 @@
 /** Implements WATCH with two state machine commands: a read, and a write for the keys that do not exist. */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
-import type { Reply } from '../../kv/reply.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import { internalCommand, type ParsedCommand } from '../data-request.ts'
 
 type Execute = (command: ParsedCommand, respond: (reply: Reply) => void) => void

@@ -7,7 +7,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { workerUrl } from '../../env-node/worker-url.ts'
-import type { Asset } from '../../server/http/dashboard-routes.ts'
+import type { Asset } from '../../server/monitoring/http/dashboard-routes.ts'
 
 const MODULES = new URL('../../dashboard/', import.meta.url)
 const STATIC_FILES = new URL('static/', MODULES)

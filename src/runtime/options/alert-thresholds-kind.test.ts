@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ALERT_RULES, alertRules } from '../../server/alerts/alert-rules.ts'
+import { ALERT_RULES, alertRules } from '../../server/monitoring/alerts/alert-rules.ts'
 import { alertThresholdsKind } from './alert-thresholds-kind.ts'
 
 test('a configured threshold changes when an alert fires and clears, and appears in its summary', () => {

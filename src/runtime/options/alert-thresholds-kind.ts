@@ -1,8 +1,8 @@
 /** The value of `alert-thresholds`: `DiskLow=20%,NoLeader=30s,HighErrorRate=100,BackupFailed=off`. */
 import { showDuration } from '../../base/display/show-quantity.ts'
-import type { AlertRule } from '../../server/alerts/alert-rule.ts'
-import { ALERT_RULES } from '../../server/alerts/alert-rules.ts'
-import type { AlertThresholds } from '../../server/alerts/alert-thresholds.ts'
+import type { AlertRule } from '../../server/monitoring/alerts/alert-rule.ts'
+import { ALERT_RULES } from '../../server/monitoring/alerts/alert-rules.ts'
+import type { AlertThresholds } from '../../server/monitoring/alerts/alert-thresholds.ts'
 import { parseDuration } from './quantities.ts'
 import type { ValueKind } from './value-kinds.ts'
 

@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs'
 import { storageError } from '../../base/errors/errors.ts'
-import { BackupKey } from '../../storage/objects/backup-key.ts'
+import { BackupKey } from '../../server/backup/objects/backup-key.ts'
 import { CONFIG_FILE_BYTES_MAX, type ConfigFile, parseConfigFile } from './config-file.ts'
 import { expandHome } from './expand-home.ts'
 import { configurationError, describeProblem, type OptionProblem } from './option-problem.ts'

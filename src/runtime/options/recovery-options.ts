@@ -1,7 +1,8 @@
 /** The rows of the option table that limit the Raft log and the recovery of replicas (docs/operations/replica-recovery.md). */
-import type { CopyRate } from '../../cluster/catalog.ts'
-import { COPY_BYTES_PER_SECOND_MIN, DEFAULT_COPY_RATE } from '../../cluster/copy-rate.ts'
-import { DEFAULT_LOG_HISTORY_BYTES } from '../../server/space/log-history-limits.ts'
+
+import { DEFAULT_LOG_HISTORY_BYTES } from '../../server/upkeep/space/log-history-limits.ts'
+import type { CopyRate } from '../../state/cluster/catalog.ts'
+import { COPY_BYTES_PER_SECOND_MIN, DEFAULT_COPY_RATE } from '../../state/cluster/copy-rate.ts'
 import { sizeKind, type ValueKind } from './value-kinds.ts'
 
 const MIB = 1_048_576

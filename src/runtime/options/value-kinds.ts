@@ -8,11 +8,11 @@
 
 import { pathToFileURL } from 'node:url'
 import { isNodeId, type NodeId } from '../../base/ids.ts'
-import { isZone } from '../../cluster/catalog.ts'
 import { type Address, isUnixSocket } from '../../env/network.ts'
 import { isDirectoryPath, parseObjectUrl } from '../../env-node/object-store/object-url.ts'
 import { parseNotificationFlags } from '../../redis/keyspace-notifications.ts'
-import { BackupKey } from '../../storage/objects/backup-key.ts'
+import { BackupKey } from '../../server/backup/objects/backup-key.ts'
+import { isZone } from '../../state/cluster/catalog.ts'
 import { parseDuration, parseSize, showDuration, showSize } from './quantities.ts'
 import { REPLACEMENT_CHARACTER } from './text-file.ts'
 

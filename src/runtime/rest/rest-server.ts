@@ -13,7 +13,7 @@ import {
 import { HEADER_BYTES_MAX } from '../../env-node/limits/limit-settings.ts'
 import type { Endpoint } from '../../env-node/network/shared-port.ts'
 import { RestCode, RestError } from '../../milvus/rest/rest-error.ts'
-import type { MilvusService } from '../../server/collections/milvus/milvus-service.ts'
+import type { MilvusService } from '../../server/gateway/milvus/milvus-service.ts'
 import { RestExchange, type RestParts } from './rest-exchange.ts'
 import { RestThread } from './rest-thread.ts'
 

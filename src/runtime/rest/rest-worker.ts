@@ -8,7 +8,7 @@ import { nodeMemory } from '../../env-node/available-memory.ts'
 import { RestError, type RestFailure } from '../../milvus/rest/rest-error.ts'
 import type { SchemaCache } from '../../milvus/rest/route.ts'
 import { type RestRequest, ROUTES, translateRequest } from '../../milvus/rest/translate-request.ts'
-import { GarbageMeter } from '../../server/space/garbage-meter.ts'
+import { GarbageMeter } from '../../server/upkeep/space/garbage-meter.ts'
 
 export type ToRestWorker =
   | { readonly kind: 'request'; readonly id: number; readonly request: RestRequest }

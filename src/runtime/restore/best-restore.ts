@@ -7,12 +7,12 @@
  */
 import { type StorageError, toStorageError } from '../../base/errors/errors.ts'
 import type { Logger } from '../../env/logger.ts'
-import { planReplay, type RestorePlan } from '../../server/archive/replay-plan.ts'
-import { correctedDateMs } from '../../server/backup/backup-order.ts'
-import { Archive } from '../../storage/archive/archive.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { type Damage, damageByBackup, damageOf, NO_PROOF } from '../../storage/backup/proof-record.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { Archive } from '../../server/backup/format/archive.ts'
+import { correctedDateMs } from '../../server/backup/format/backup-order.ts'
+import type { Manifest } from '../../server/backup/format/manifest.ts'
+import { type Damage, damageByBackup, damageOf, NO_PROOF } from '../../server/backup/format/proof-record.ts'
+import type { RunSource } from '../../server/backup/objects/run-reader.ts'
+import { planReplay, type RestorePlan } from '../../server/backup/restore/replay-plan.ts'
 
 /**
  * The newest backup may be ahead of the archive, and then nothing can be replayed on it. So the search plans a replay on each of

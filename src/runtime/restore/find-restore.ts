@@ -1,15 +1,15 @@
 /** Selects what to restore from a backup location: a history, a backup, and the part of the archive to replay on it. */
 import { storageError } from '../../base/errors/errors.ts'
-import type { RestorePlan } from '../../server/archive/replay-plan.ts'
-import { describeChoices, lineageOf } from '../../server/backup/lineage.ts'
-import { planHistory } from '../../server/backup/plan-history.ts'
-import { headsOf, readFamily } from '../../server/backup/succession.ts'
-import { findCandidates } from '../../server/handover/newest-state.ts'
-import { listBackups, readManifest } from '../../storage/backup/backup-objects.ts'
-import { checkKey, type Manifest } from '../../storage/backup/manifest.ts'
-import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
-import { readWriter } from '../../storage/backup/writer-record.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { listBackups, readManifest } from '../../server/backup/format/backup-objects.ts'
+import { describeChoices, lineageOf } from '../../server/backup/format/lineage.ts'
+import { checkKey, type Manifest } from '../../server/backup/format/manifest.ts'
+import { byCluster, type StoredBackup } from '../../server/backup/format/retention-rules.ts'
+import { headsOf, readFamily } from '../../server/backup/format/succession.ts'
+import { readWriter } from '../../server/backup/format/writer-record.ts'
+import type { RunSource } from '../../server/backup/objects/run-reader.ts'
+import { findCandidates } from '../../server/backup/restore/newest-state.ts'
+import { planHistory } from '../../server/backup/restore/plan-history.ts'
+import type { RestorePlan } from '../../server/backup/restore/replay-plan.ts'
 
 /** What the operator chose with `--name`, `--cluster` and `--ignore-clock-skew`. */
 export type RestoreChoice = {

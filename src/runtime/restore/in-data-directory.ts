@@ -8,7 +8,7 @@ import { realPathOf } from '../../env-node/files/real-path.ts'
 import { createNodeLogger } from '../../env-node/logging/node-logger.ts'
 import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
-import type { RestoreWorld } from '../../server/backup/restore-node.ts'
+import type { RestoreWorld } from '../../server/backup/restore/restore-node.ts'
 import { acquireDataDirectory } from '../data-directory.ts'
 
 export async function inDataDirectory<Result>(

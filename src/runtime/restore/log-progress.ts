@@ -1,6 +1,6 @@
 /** Reports the progress of a restore that a node runs by itself. */
 import type { Logger } from '../../env/logger.ts'
-import type { RestoreProgress } from '../../server/backup/restored-state.ts'
+import type { RestoreProgress } from '../../server/backup/restore/restored-state.ts'
 
 const PROGRESS_MS = 10_000
 

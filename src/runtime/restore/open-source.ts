@@ -3,8 +3,8 @@ import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeCompression } from '../../env-node/node-compression.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
 import { createObjectStores } from '../../env-node/object-store/open-object-store.ts'
-import type { BackupKey } from '../../storage/objects/backup-key.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
+import type { BackupKey } from '../../server/backup/objects/backup-key.ts'
+import type { RunSource } from '../../server/backup/objects/run-reader.ts'
 
 /** Runs `work` on the store at `url`, and always closes it afterwards. */
 export async function withSource<Result>(

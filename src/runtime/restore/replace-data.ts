@@ -11,7 +11,7 @@ import { mkdir, open, readdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { rename } from '../../env-node/files/busy-files.ts'
 import { syncFolder } from '../../env-node/files/sync-folder.ts'
-import { DATA_EVIDENCE } from '../../server/discovery/rebuild-record.ts'
+import { DATA_EVIDENCE } from '../../server/placement/discovery/rebuild-record.ts'
 import { IDENTITY_FILE } from '../../storage/identity.ts'
 
 /** The file beside the old data that says why it was quarantined. */

@@ -9,7 +9,7 @@ import { createServer, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import type { Logger } from '../../env/logger.ts'
-import type { UpgradeStatus } from '../../server/upgrade/upgrade-status.ts'
+import type { UpgradeStatus } from '../../server/control/upgrade/upgrade-status.ts'
 import type { Greeting } from './local-sockets.ts'
 
 const ATTACH_MS = 2_000

@@ -1,9 +1,9 @@
 /** Prevents a member whose WAL is missing from starting. */
-import { type StorageError, storageError } from '../base/errors/errors.ts'
-import type { Disk } from '../env/disk.ts'
-import type { Identity } from '../storage/identity.ts'
-import { segmentNumber } from '../storage/log/log-format.ts'
-import { LOG_DIRECTORY } from '../storage/log/open-shared-log.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import type { Disk } from '../../env/disk.ts'
+import type { Identity } from '../../storage/identity.ts'
+import { segmentNumber } from '../../storage/log/log-format.ts'
+import { LOG_DIRECTORY } from '../../storage/log/open-shared-log.ts'
 
 /** A member without its WAL has lost its votes, and must not rejoin as if it had never voted. */
 export function lostLog(identity: Identity): StorageError {

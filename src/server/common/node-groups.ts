@@ -1,5 +1,5 @@
 /** The group options that follow from a node's options. */
-import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../replica/common/group-options.ts'
+import { DEFAULT_GROUP_OPTIONS, type GroupOptions } from '../../replica/common/group-options.ts'
 
 /** Shares of the memory limit for the value cache and for unflushed writes. */
 const CACHE_SHARE = 0.4

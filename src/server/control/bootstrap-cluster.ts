@@ -2,8 +2,8 @@
 
 import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
 import type { Clock } from '../../env/clock.ts'
+import type { ClusterCommand } from '../../state/cluster/cluster-machine.ts'
 import type { ControlRouter } from '../routing/routers.ts'
 
 /** Rough size of the first command in the log. */

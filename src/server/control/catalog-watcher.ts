@@ -1,8 +1,8 @@
 /** This node's copy of the catalog. */
 import type { ReplicaId } from '../../base/ids.ts'
-import { type Catalog, decodeCatalog, hasJoined } from '../../cluster/catalog.ts'
-import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import type { StateStore } from '../../replica/state/state-store.ts'
+import { type Catalog, decodeCatalog, hasJoined } from '../../state/cluster/catalog.ts'
+import { CATALOG_KEY } from '../../state/cluster/cluster-machine.ts'
 import { RecordWatcher } from './record-watcher.ts'
 
 export class CatalogWatcher {

@@ -5,7 +5,7 @@
 import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { VersionRange } from '../../base/format-versions.ts'
 import { isNodeId } from '../../base/ids.ts'
-import { type Endpoint, isZone, type NodeFacts } from '../../cluster/catalog.ts'
+import { type Endpoint, isZone, type NodeFacts } from '../../state/cluster/catalog.ts'
 
 const JOIN_TOKEN_PATTERN = /^[0-9a-f]{32}$/
 /** The maximum length of a DNS name. */

@@ -3,9 +3,9 @@ import { test } from 'node:test'
 import { members } from '../../../test/support/raft-harness.ts'
 import { recordingLogger } from '../../../test/support/replica-helpers.ts'
 import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
-import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
-import { found } from '../../cluster/members.ts'
 import type { Membership } from '../../raft/membership.ts'
+import type { ClusterCommand } from '../../state/cluster/cluster-machine.ts'
+import { found } from '../../state/cluster/members.ts'
 import { GroupReconciler } from './group-reconciler.ts'
 
 const GROUP = makeGroupId(1)

@@ -3,16 +3,16 @@
  * a time. Each report is repeated until the catalog reflects it.
  */
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
-import { hasEnded, isEmptied } from '../../cluster/groups.ts'
-import { pendingChanges } from '../../cluster/pending-changes.ts'
-import { movesInProgress } from '../../cluster/replica-moves.ts'
-import { groupsOf } from '../../cluster/replicas.ts'
 import type { Logger } from '../../env/logger.ts'
 import { allMembers, isVoter, type Membership } from '../../raft/membership.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { GroupHost } from '../../replica/host/group-host.ts'
+import type { Catalog } from '../../state/cluster/catalog.ts'
+import type { ClusterCommand } from '../../state/cluster/cluster-machine.ts'
+import { hasEnded, isEmptied } from '../../state/cluster/groups.ts'
+import { pendingChanges } from '../../state/cluster/pending-changes.ts'
+import { movesInProgress } from '../../state/cluster/replica-moves.ts'
+import { groupsOf } from '../../state/cluster/replicas.ts'
 import { isComplete } from './membership-reconciler.ts'
 
 /** How long a group keeps redirecting requests after its last slot has moved away. It exceeds the longest request timeout. */

@@ -3,8 +3,8 @@
  * open, long before that service starts.
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
 import type { Address } from '../../env/network.ts'
+import type { Catalog } from '../../state/cluster/catalog.ts'
 import type { ControlService } from './control-service.ts'
 
 export class KnownCluster {

@@ -4,10 +4,10 @@
  * `restore-on-corruption` also relies on the file, so a catalog that predates a listed member never overwrites it.
  */
 import type { ReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
 import type { Disk } from '../../env/disk.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { Address } from '../../env/network.ts'
+import type { Catalog } from '../../state/cluster/catalog.ts'
 import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
 
 export const PEERS_FILE = 'peers.json'

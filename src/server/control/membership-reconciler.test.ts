@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { CONTROL_GROUP, makeGroupId, makeNodeId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
 import type { LogIndex } from '../../base/log-entry.ts'
-import { type Catalog, shareSlots } from '../../cluster/catalog.ts'
 import type { PeerProgress, RaftStatus } from '../../raft/raft.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import { type Catalog, shareSlots } from '../../state/cluster/catalog.ts'
 import { isComplete, type Members, nextMembership, wantedMembers } from './membership-reconciler.ts'
 
 const DATA_GROUP = makeGroupId(1)

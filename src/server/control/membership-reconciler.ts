@@ -6,11 +6,11 @@
  */
 import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import { controlVoters } from '../../cluster/replicas.ts'
 import type { Membership } from '../../raft/membership.ts'
 import type { RaftStatus } from '../../raft/raft.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import type { Catalog } from '../../state/cluster/catalog.ts'
+import { controlVoters } from '../../state/cluster/replicas.ts'
 import type { VoterWarmUp } from './voter-warm-up.ts'
 
 /** A learner within this many entries of the commit index may be promoted. */

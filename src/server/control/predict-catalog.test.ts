@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { NodeId } from '../../base/ids.ts'
 import { EntryKind, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
-import type { NodeFacts } from '../../cluster/catalog.ts'
 import { emptyApplied } from '../../replica/lifecycle/open-group.ts'
 import { encodePayload } from '../../replica/log/entry-payload.ts'
-import { createControlMachine } from './control-machine.ts'
+import type { NodeFacts } from '../../state/cluster/catalog.ts'
+import { createControlMachine } from '../../state/machines/control-machine.ts'
 import { predictCatalog } from './predict-catalog.ts'
 
 test('entries after an unsupported version entry are not decoded', () => {

@@ -9,18 +9,18 @@ import type { ByteString } from '../../base/bytes.ts'
 import { CONTROL_GROUP } from '../../base/ids.ts'
 import { type Entry, EntryKind } from '../../base/log-entry.ts'
 import type { Machine } from '../../base/machine.ts'
-import { type Catalog, decodeCatalog } from '../../cluster/catalog.ts'
-import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
 import type { GroupHost } from '../../replica/host/group-host.ts'
 import { decodePayload } from '../../replica/log/entry-payload.ts'
 import type { AppliedRecord } from '../../replica/state/engine-records.ts'
-import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
+import { type Catalog, decodeCatalog } from '../../state/cluster/catalog.ts'
+import { CATALOG_KEY } from '../../state/cluster/cluster-machine.ts'
 import {
   type ControlCommand,
   type ControlReply,
   createsShardedTable,
   isClusterCommand,
-} from './control-machine.ts'
+} from '../../state/machines/control-machine.ts'
+import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
 
 /** `stored`: the catalog of the state that `applied` describes. */
 export function predictCatalog(

@@ -10,7 +10,7 @@ import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { isWarm, isWarming, WARMING_STALL_MS, type Warmth } from '../collections/warmth/warmth.ts'
+import { isWarm, isWarming, WARMING_STALL_MS, type Warmth } from '../common/warmth.ts'
 
 type Probe = {
   /** The shards of a local replica whose views must stay warm. */

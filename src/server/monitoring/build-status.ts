@@ -1,25 +1,26 @@
 /** Builds a node's status report on itself and its cluster (node-status.ts). */
 
 import { CONTROL_GROUP, type NodeId, type ReplicaId } from '../../base/ids.ts'
-import type { Catalog, NodeFacts, NodeRecord } from '../../cluster/catalog.ts'
-import { type SlotMove, splitMoves } from '../../cluster/catalog.ts'
-import type { CopyRateStatus } from '../../cluster/copy-rate.ts'
-import { pendingChanges } from '../../cluster/pending-changes.ts'
 import type { EngineUsage } from '../../env/engine-space.ts'
 import type { SearchKernel } from '../../env/nearest-index.ts'
 import type { Address } from '../../env/network.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import { groupEngineName } from '../../replica/lifecycle/open-group.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
-import type { BackupStatus } from '../backup/backup-status.ts'
-import type { BalanceStatus } from '../balance/balance-status.ts'
-import type { CollectionCounts } from '../collections/catalog-copy.ts'
-import type { Warmth } from '../collections/warmth/warmth.ts'
-import type { RebuildStatus } from '../discovery/rebuild-record.ts'
-import type { MoveProgress } from '../moves/move-progress-tracker.ts'
-import { countKeys } from '../redis/count-keys.ts'
-import type { Role } from '../roles.ts'
-import type { UpgradeStatus } from '../upgrade/upgrade-status.ts'
+import type { Catalog, NodeFacts, NodeRecord } from '../../state/cluster/catalog.ts'
+import { type SlotMove, splitMoves } from '../../state/cluster/catalog.ts'
+import type { CopyRateStatus } from '../../state/cluster/copy-rate.ts'
+import { pendingChanges } from '../../state/cluster/pending-changes.ts'
+import type { BackupStatus } from '../backup/service/backup-status.ts'
+import type { Role } from '../common/roles.ts'
+import type { Warmth } from '../common/warmth.ts'
+import type { UpgradeStatus } from '../control/upgrade/upgrade-status.ts'
+import type { BalanceStatus } from '../placement/balance/balance-status.ts'
+import type { RebuildStatus } from '../placement/discovery/rebuild-record.ts'
+import type { MoveProgress } from '../placement/moves/move-progress-tracker.ts'
+import type { CollectionCounts } from '../tables/catalog-copy.ts'
+import { countKeys } from '../upkeep/count-keys.ts'
+import { type StorageSources, storageStatus } from '../upkeep/storage-status.ts'
 import type { CommitProgress } from './commit-progress.ts'
 import type {
   ClientStatus,
@@ -33,7 +34,6 @@ import type {
 } from './node-status.ts'
 import type { RecoveryProgress } from './recovery-progress.ts'
 import type { ReplicaMoveProgress } from './replica-move-progress.ts'
-import { type StorageSources, storageStatus } from './storage-status.ts'
 
 export type StatusSources = StorageSources & {
   readonly version: string

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { startScenario } from '../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { renderMetrics } from './metrics-text.ts'
+import { renderMetrics } from '../common/metrics-text.ts'
 
 test('the commit index and the snapshot size grow with the data', async () => {
   const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }

@@ -1,13 +1,13 @@
 /** The metrics of `/metrics`, derived from the node status. Their names are stable. */
 import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
 import { STALE_CAUSES } from '../../replica/host/log-conflicts.ts'
-import type { Measurements } from './measurements.ts'
-import type { Metric, Sample } from './metrics-text.ts'
+import type { Measurements } from '../common/measurements.ts'
+import type { Metric, Sample } from '../common/metrics-text.ts'
+import { WATCHED_OPERATIONS } from '../common/open-calls.ts'
+import type { StorageState } from '../upkeep/storage-status.ts'
 import type { GroupStatus, LocalReplicaStatus, NodeStatus } from './node-status.ts'
 import { allMigrations } from './node-status.ts'
-import { WATCHED_OPERATIONS } from './open-calls.ts'
 import { recoveryMetrics } from './recovery-metrics.ts'
-import type { StorageState } from './storage-status.ts'
 
 const MS_PER_SECOND = 1_000
 const STORAGE_STATES: readonly StorageState[] = ['healthy', 'degraded', 'needs-operator']

@@ -7,10 +7,10 @@ import { backoff } from '../../base/backoff.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
-import { DATABASE_COUNT } from '../../kv/keyspace/databases.ts'
-import { isError } from '../../kv/reply.ts'
 import type { KeySession } from '../../redis/call-handler.ts'
 import { internalCommand } from '../../redis/data-request.ts'
+import { DATABASE_COUNT } from '../../state/keys/keyspace/databases.ts'
+import { isError } from '../../state/keys/reply.ts'
 
 const PAGE_KEYS = 500
 /** The pause after a page, relative to the time that it took. The scan then uses at most 5 % of a core. */

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import type { SimCluster } from '../../../sim/cluster/sim-cluster.ts'
 import { runConnected } from '../../../sim/regressions/library/connect-scenario.ts'
 import { loadCron } from '../../library/queues/cron.ts'
-import { renderMetrics } from './metrics-text.ts'
+import { renderMetrics } from '../common/metrics-text.ts'
 
 await loadCron()
 

@@ -13,9 +13,11 @@ import type { QueueView, ScheduleView } from '../../dashboard/state.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
-import { carriedCommands } from '../../kv/outbox/outbox-command.ts'
-import { isError, type MapReply } from '../../kv/reply.ts'
-import { NAME_BYTES_MAX } from '../../kv/types/queue/queue-limits.ts'
+import type { KeySession } from '../../redis/call-handler.ts'
+import { type DataRequest, internalCommand } from '../../redis/data-request.ts'
+import { carriedCommands } from '../../state/keys/outbox/outbox-command.ts'
+import { isError, type MapReply } from '../../state/keys/reply.ts'
+import { NAME_BYTES_MAX } from '../../state/keys/types/queue/queue-limits.ts'
 import {
   countJobs,
   describeLimits,
@@ -26,10 +28,8 @@ import {
   parseStats,
   type ScheduleReply,
   statOf,
-} from '../../kv/types/queue/queue-stats.ts'
-import type { KeySession } from '../../redis/call-handler.ts'
-import { type DataRequest, internalCommand } from '../../redis/data-request.ts'
-import type { Labels, Metric } from './metrics-text.ts'
+} from '../../state/keys/types/queue/queue-stats.ts'
+import type { Labels, Metric } from '../common/metrics-text.ts'
 import { QueueDiscovery } from './queue-discovery.ts'
 
 const QUEUES_MAX = 1_000

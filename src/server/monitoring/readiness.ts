@@ -12,12 +12,12 @@
  */
 
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import { assignedReplicas } from '../../cluster/replica-moves.ts'
-import { groupsOf } from '../../cluster/replicas.ts'
 import type { Timer } from '../../env/clock.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import type { Catalog } from '../../state/cluster/catalog.ts'
+import { assignedReplicas } from '../../state/cluster/replica-moves.ts'
+import { groupsOf } from '../../state/cluster/replicas.ts'
 import type { LocalNode } from '../control/local-node.ts'
 import { CatchUp } from './catch-up.ts'
 import type { UnreadyReplica } from './node-status.ts'

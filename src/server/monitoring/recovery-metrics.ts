@@ -1,5 +1,5 @@
 /** The metrics of replica recoveries, derived from the node status. A recovery's series exist only while it runs. */
-import type { Metric, Sample } from './metrics-text.ts'
+import type { Metric, Sample } from '../common/metrics-text.ts'
 import type { NodeStatus } from './node-status.ts'
 import type { ReplicaRecoveryStatus } from './recovery-progress.ts'
 

@@ -1,9 +1,9 @@
 /** Measures the recoveries that this node takes part in, as a group's leader or as the recovering replica. */
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
 import type { ReplicaRecovery } from '../../replica/group/replica-recovery.ts'
+import type { Catalog } from '../../state/cluster/catalog.ts'
 import { type RecoveryMeasurement, RecoveryMeter, STALLED_MS } from './recovery-meter.ts'
 
 /** A replica that is catching up or being copied. */

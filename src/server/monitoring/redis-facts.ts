@@ -8,8 +8,8 @@ import { CommandStatistics } from '../../redis/monitoring/command-statistics.ts'
 import { Monitors } from '../../redis/monitoring/monitors.ts'
 import type { RedisConfiguration } from '../../redis/redis-configuration.ts'
 import type { BackupControl, ServerFacts, ServerIdentity } from '../../redis/server-facts.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
-import type { RedisService } from './redis-service.ts'
+import type { RedisService } from '../gateway/redis/redis-service.ts'
+import type { NodeStatus } from './node-status.ts'
 
 export type RedisFactsOptions = {
   readonly clock: Clock

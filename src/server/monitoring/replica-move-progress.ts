@@ -3,11 +3,11 @@
  * chunk or log entry. The measurement starts at the first sample, and again on a new leader, so it errs on the short side.
  */
 import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import { movesInProgress } from '../../cluster/replica-moves.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { isWarming, type Warmth } from '../collections/warmth/warmth.ts'
+import type { Catalog } from '../../state/cluster/catalog.ts'
+import { movesInProgress } from '../../state/cluster/replica-moves.ts'
+import { isWarming, type Warmth } from '../common/warmth.ts'
 import { isCaughtUp, wantedMembers } from '../control/membership-reconciler.ts'
 import type { VoterWarmUp } from '../control/voter-warm-up.ts'
 

@@ -10,7 +10,7 @@
 
 import type { ReplicaId } from '../../base/ids.ts'
 import type { LocalNode } from '../control/local-node.ts'
-import { type ReportOutcome, requestReport } from '../dashboard/node-reports.ts'
+import { type ReportOutcome, requestReport } from './dashboard/node-reports.ts'
 
 const ASK_MS = 500
 /** Long enough for a starved peer to miss two requests. */

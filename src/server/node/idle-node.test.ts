@@ -1,9 +1,9 @@
 /** A simulated node without peers, after it has become idle. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../sim/cluster/scenario.ts'
-import { createSimCluster, formCluster } from '../../sim/cluster/sim-cluster.ts'
-import type { SimNode } from '../../sim/cluster/sim-node.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
+import { createSimCluster, formCluster } from '../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
 
 test('an idle node sets fewer than five timers a second, and still expires keys and times out calls on time', async (t) => {
   const { cluster, client, settle } = await startScenario({ seed: 1, nodes: 1 })

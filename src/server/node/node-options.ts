@@ -2,53 +2,53 @@
  * The public interface of a node: its options, and the operations on a running node.
  *
  * The CLI builds the options from flags, the environment and the configuration file; the simulator builds them
- * directly. They are already validated, so a node only asserts. `startNode` in `server/node.ts` resolves once the node
+ * directly. They are already validated, so a node only asserts. `startNode` in `server/node/node.ts` resolves once the node
  * serves, or rejects with a `StorageError`.
  */
 
-import type { Access } from '../auth/access.ts'
-import type { HealthReport } from '../base/health-report.ts'
-import type { NodeId } from '../base/ids.ts'
-import type { CopyRate } from '../cluster/catalog.ts'
-import type { ActivityView, DashboardState } from '../dashboard/state.ts'
-import type { Clock } from '../env/clock.ts'
-import type { Disk } from '../env/disk.ts'
-import type { EngineStore } from '../env/engine.ts'
-import type { EngineSpace } from '../env/engine-space.ts'
-import type { HttpClient } from '../env/http.ts'
-import type { Keepalive } from '../env/keepalive.ts'
-import type { Logger } from '../env/logger.ts'
-import type { LuaRuntime } from '../env/lua.ts'
-import type { ProcessMemory } from '../env/memory.ts'
-import type { SearchKernel } from '../env/nearest-index.ts'
-import type { Address, Connection, Network } from '../env/network.ts'
-import type { PasswordHasher } from '../env/password-hasher.ts'
-import type { Random } from '../env/random.ts'
-import type { CallHandlerFactory, KeySession } from '../redis/call-handler.ts'
-import type { DiagnosticsRequest } from '../redis/monitoring/diagnostics-request.ts'
-import type { GroupOptions } from '../replica/common/group-options.ts'
-import type { MakeRaft, ObserveFilters } from '../replica/group/group-factory.ts'
-import type { AlertThresholds } from './alerts/alert-thresholds.ts'
-import type { BackupOptions, BackupWorld } from './backup/backup-options.ts'
-import type { FinishedBackup } from './backup/backup-status.ts'
-import type { BalanceOptions } from './balance/balance-options.ts'
-import type { CollectionViews } from './collections/collection-views.ts'
-import type { AwaitedLoad } from './collections/feeds/awaited-loads.ts'
-import type { IndexStorage } from './collections/index-copies/index-copies.ts'
-import type { MilvusService } from './collections/milvus/milvus-service.ts'
-import type { CallDispatcher } from './collections/service/call-dispatcher.ts'
-import type { SnapshotApi } from './collections/snapshots/snapshot-api.ts'
-import type { SnapshotOptions } from './collections/snapshots/snapshot-options.ts'
-import type { CrossSlotCalls } from './control/cross-slot-calls.ts'
-import type { EraftServices } from './eraft/eraft-services.ts'
-import type { Machines } from './machines.ts'
-import type { Measurements } from './monitoring/measurements.ts'
-import type { Metric } from './monitoring/metrics-text.ts'
-import type { NodeStatusSource } from './monitoring/node-status.ts'
-import type { KeyReservations } from './redis/key-reservations.ts'
-import type { LocalSubscription } from './redis/pubsub/local-subscriber.ts'
-import type { Role } from './roles.ts'
-import type { RetryPolicy } from './routing/retry-policy.ts'
+import type { HealthReport } from '../../base/health-report.ts'
+import type { NodeId } from '../../base/ids.ts'
+import type { ActivityView, DashboardState } from '../../dashboard/state.ts'
+import type { Clock } from '../../env/clock.ts'
+import type { Disk } from '../../env/disk.ts'
+import type { EngineStore } from '../../env/engine.ts'
+import type { EngineSpace } from '../../env/engine-space.ts'
+import type { HttpClient } from '../../env/http.ts'
+import type { Keepalive } from '../../env/keepalive.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { LuaRuntime } from '../../env/lua.ts'
+import type { ProcessMemory } from '../../env/memory.ts'
+import type { SearchKernel } from '../../env/nearest-index.ts'
+import type { Address, Connection, Network } from '../../env/network.ts'
+import type { PasswordHasher } from '../../env/password-hasher.ts'
+import type { Random } from '../../env/random.ts'
+import type { CallHandlerFactory, KeySession } from '../../redis/call-handler.ts'
+import type { DiagnosticsRequest } from '../../redis/monitoring/diagnostics-request.ts'
+import type { GroupOptions } from '../../replica/common/group-options.ts'
+import type { MakeRaft, ObserveFilters } from '../../replica/group/group-factory.ts'
+import type { Access } from '../../state/auth/access.ts'
+import type { CopyRate } from '../../state/cluster/catalog.ts'
+import type { BackupOptions, BackupWorld } from '../backup/service/backup-options.ts'
+import type { FinishedBackup } from '../backup/service/backup-status.ts'
+import type { SnapshotApi } from '../backup/snapshots/snapshot-api.ts'
+import type { SnapshotOptions } from '../backup/snapshots/snapshot-options.ts'
+import type { Measurements } from '../common/measurements.ts'
+import type { Metric } from '../common/metrics-text.ts'
+import type { Role } from '../common/roles.ts'
+import type { CrossSlotCalls } from '../control/cross-slot-calls.ts'
+import type { EraftServices } from '../gateway/eraft/eraft-services.ts'
+import type { MilvusService } from '../gateway/milvus/milvus-service.ts'
+import type { KeyReservations } from '../gateway/redis/key-reservations.ts'
+import type { LocalSubscription } from '../gateway/redis/pubsub/local-subscriber.ts'
+import type { AlertThresholds } from '../monitoring/alerts/alert-thresholds.ts'
+import type { NodeStatusSource } from '../monitoring/node-status.ts'
+import type { BalanceOptions } from '../placement/balance/balance-options.ts'
+import type { Machines } from '../routing/machines.ts'
+import type { RetryPolicy } from '../routing/retry-policy.ts'
+import type { AwaitedLoad } from '../tables/feeds/awaited-loads.ts'
+import type { IndexStorage } from '../tables/index-copies/index-copies.ts'
+import type { CallDispatcher } from '../tables/service/call-dispatcher.ts'
+import type { CollectionViews } from '../views/collection-views.ts'
 
 /** A node's environment. Two nodes share only the network. */
 export type World = {
@@ -177,7 +177,7 @@ export type NodeOptions = {
   readonly electionTimeoutMs: number
   /** Largest value of a key, and largest argument of a command. */
   readonly maxValueBytes: number
-  /** Overrides the recorded limit for version-1 WAL entries (upgrade/v1-value-limit.ts). */
+  /** Overrides the recorded limit for version-1 WAL entries (server/node/startup/v1-value-limit.ts). */
   readonly v1MaxValueBytes?: number | null
   /** The cluster version does not rise above this while this node is a member. Absent or null: no limit. */
   readonly holdClusterVersion?: number | null

@@ -1,9 +1,9 @@
 /** The options for the snapshot threshold and the retry policy take effect in a simulated node. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../sim/cluster/scenario.ts'
-import type { SimNode } from '../../sim/cluster/sim-node.ts'
-import { DEFAULT_RETRY_POLICY } from './routing/retry-policy.ts'
+import { startScenario } from '../../../sim/cluster/scenario.ts'
+import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { DEFAULT_RETRY_POLICY } from '../routing/retry-policy.ts'
 
 const KIB = 1024
 

@@ -7,15 +7,15 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
-import type { DedupTag } from '../../kv/command.ts'
+import type { DedupTag } from '../../state/keys/command.ts'
 
 const SESSION_ID_BYTES = 16
 const RENEW_MS = 6 * 3_600_000
-/** Renews a session whose start time is this far in the future. A group accepts up to an hour (kv/sessions/session.ts). */
+/** Renews a session whose start time is this far in the future. A group accepts up to an hour (state/keys/sessions/session.ts). */
 const AHEAD_MS_MAX = 10 * 60_000
 /**
  * The maximum number of unacknowledged writes; further writes wait. It is well below the number of replies that a session
- * retains (kv/sessions/session.ts).
+ * retains (state/keys/sessions/session.ts).
  */
 export const OPEN_SEQUENCES_MAX = 2_048
 

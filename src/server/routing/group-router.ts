@@ -25,7 +25,6 @@ import { errorOf } from '../../replica/health/replica-health.ts'
 import { unrepairableWal } from '../../replica/log/repair-report.ts'
 import type { ImmediateReads } from '../../replica/read/immediate-reads.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
-import type { VersionGate } from '../upgrade/version-gate.ts'
 import type { Forwarder } from './forwarder.ts'
 import { OpenOperations } from './open-operations.ts'
 import {
@@ -37,6 +36,7 @@ import {
 import type { ProposalSender } from './proposal-sender.ts'
 import { transferAllowanceMs } from './retry-policy.ts'
 import { SlowProgress } from './slow-progress.ts'
+import type { VersionGate } from './version-gate.ts'
 import type { WriteLane } from './write-lane.ts'
 
 /** The longest wait beyond the request timeout. */

@@ -1,18 +1,22 @@
 /** The state machine of each group. Group 0 is the control group, and all others are data groups, which hold keys and rows. */
 
-import type { ByteString } from '../base/bytes.ts'
-import { CONTROL_GROUP, type GroupId } from '../base/ids.ts'
-import { readJson } from '../base/json/read-json.ts'
-import { writeJson } from '../cluster/cluster-machine.ts'
-import type { KvCommand } from '../kv/command.ts'
-import { createKvMachine } from '../kv/machine.ts'
-import type { Reply } from '../kv/reply.ts'
-import { decodeReply, encodeReply } from '../kv/reply-codec.ts'
-import type { GroupMachine } from '../replica/group/group-machine.ts'
-import { type ControlCommand, type ControlReply, createControlMachine } from './control/control-machine.ts'
-import { createDataMachine, makesStateGrow } from './data-machine.ts'
-import type { MachineCodec } from './routing/forward-codec.ts'
-import { controlCommandVersion } from './upgrade/command-versions.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
+import { readJson } from '../../base/json/read-json.ts'
+import type { GroupMachine } from '../../replica/group/group-machine.ts'
+import { writeJson } from '../../state/cluster/cluster-machine.ts'
+import type { KvCommand } from '../../state/keys/command.ts'
+import { createKvMachine } from '../../state/keys/machine.ts'
+import type { Reply } from '../../state/keys/reply.ts'
+import { decodeReply, encodeReply } from '../../state/keys/reply-codec.ts'
+import { controlCommandVersion } from '../../state/machines/command-versions.ts'
+import {
+  type ControlCommand,
+  type ControlReply,
+  createControlMachine,
+} from '../../state/machines/control-machine.ts'
+import { createDataMachine, makesStateGrow } from '../../state/machines/data-machine.ts'
+import type { MachineCodec } from './forward-codec.ts'
 
 export type Machines = {
   readonly of: (group: GroupId) => GroupMachine

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeGroupId } from '../../base/ids.ts'
-import type { KvCommand } from '../../kv/command.ts'
+import type { KvCommand } from '../../state/keys/command.ts'
 import { PendingWrites } from './pending-writes.ts'
 
 test('a retry shares the outcome of its pending original, unless its term, sequence or content differs', () => {

@@ -3,9 +3,9 @@
  * make the retry harmless, but it would still lengthen the backlog that has caused it.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { KvCommand } from '../../kv/command.ts'
-import type { Reply } from '../../kv/reply.ts'
 import type { Responder } from '../../replica/common/outcome.ts'
+import type { KvCommand } from '../../state/keys/command.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 import type { ForwardHeader } from './forward-codec.ts'
 
 type Pending = { readonly command: KvCommand; readonly responders: Responder<Reply>[] }

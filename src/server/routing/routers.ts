@@ -5,25 +5,25 @@ import { CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Random } from '../../env/random.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
-import { isOutOfScope, SLOTS_ARE_ELSEWHERE } from '../../kv/slots/out-of-scope.ts'
-import { withSupportedGuards } from '../../kv/types/queue/queue-guard.ts'
-import { withValueLimit } from '../../kv/value-limit.ts'
 import type { Group } from '../../replica/group/group.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
-import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
-import type { Machines } from '../machines.ts'
-import { isStartupCommand } from '../upgrade/command-versions.ts'
-import { versionGate } from '../upgrade/version-gate.ts'
+import type { KvCommand } from '../../state/keys/command.ts'
+import { isError, type Reply } from '../../state/keys/reply.ts'
+import { isOutOfScope, SLOTS_ARE_ELSEWHERE } from '../../state/keys/slots/out-of-scope.ts'
+import { withSupportedGuards } from '../../state/keys/types/queue/queue-guard.ts'
+import { withValueLimit } from '../../state/keys/value-limit.ts'
+import { isStartupCommand } from '../../state/machines/command-versions.ts'
+import type { ControlCommand, ControlReply } from '../../state/machines/control-machine.ts'
 import { Forwarder } from './forwarder.ts'
 import { GatewaySession } from './gateway-session.ts'
 import { GroupRouter, type RouterOptions } from './group-router.ts'
 import { LeaderQueries } from './leader-queries.ts'
+import type { Machines } from './machines.ts'
 import { PendingWrites } from './pending-writes.ts'
 import { ProposalSender } from './proposal-sender.ts'
 import type { RetryPolicy } from './retry-policy.ts'
+import { versionGate } from './version-gate.ts'
 
 export type ControlRouter = GroupRouter<ControlCommand, ControlReply>
 
@@ -167,7 +167,7 @@ function servingReplicas({ localGroup, clusterVersion }: RoutersOptions): Router
   return (id) => (clusterVersion() < CLUSTER_VERSION_MIN ? null : localGroup(id))
 }
 
-/** The group no longer accepts this session's commands (kv/sessions/session.ts). */
+/** The group no longer accepts this session's commands (state/keys/sessions/session.ts). */
 function isDedupError(reply: Reply): boolean {
   return isError(reply) && reply.text.startsWith('SESSION')
 }

@@ -1,8 +1,8 @@
 /** Sends a command to the control group, wherever its leader is. */
 import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
-import { failureError } from '../routing/operation.ts'
-import type { Routers } from '../routing/routers.ts'
+import type { ControlCommand, ControlReply } from '../../state/machines/control-machine.ts'
+import { failureError } from './operation.ts'
+import type { Routers } from './routers.ts'
 
 export function submitControl(
   routers: Routers | null,

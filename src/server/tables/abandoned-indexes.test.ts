@@ -5,10 +5,10 @@ import { createSimLog } from '../../../sim/world/logger.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { makeGroupId } from '../../base/ids.ts'
-import { type Collection, type Collections, NO_COLLECTIONS } from '../../collections/catalog/collections.ts'
-import { parseShardId, shardId } from '../../collections/shard/shard-records.ts'
+import { type Collection, type Collections, NO_COLLECTIONS } from '../../state/tables/catalog/collections.ts'
+import { parseShardId, shardId } from '../../state/tables/shard/shard-records.ts'
+import type { CollectionViews } from '../views/collection-views.ts'
 import { AbandonedIndexes } from './abandoned-indexes.ts'
-import type { CollectionViews } from './collection-views.ts'
 
 const RELEASED = 5
 const MOVED = 6

@@ -9,12 +9,12 @@
 import { serialOf } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import type { GroupId } from '../../base/ids.ts'
-import { type Collections, collectionWithId } from '../../collections/catalog/collections.ts'
-import { parseShardId } from '../../collections/shard/shard-records.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
-import type { CollectionViews } from './collection-views.ts'
+import { type Collections, collectionWithId } from '../../state/tables/catalog/collections.ts'
+import { parseShardId } from '../../state/tables/shard/shard-records.ts'
+import type { CollectionViews } from '../views/collection-views.ts'
 
 const POLL_MS = 5_000
 

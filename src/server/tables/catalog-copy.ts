@@ -6,7 +6,7 @@ import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import { serialOf } from '../../base/buckets.ts'
 import { PersistentMap } from '../../base/containers/persistent-map.ts'
-import { type CatalogUpdate, catalogOf } from '../../collections/catalog/catalog-records.ts'
+import { type CatalogUpdate, catalogOf } from '../../state/tables/catalog/catalog-records.ts'
 import {
   type CatalogEntry,
   type CatalogHeader,
@@ -16,7 +16,7 @@ import {
   type DroppedCollection,
   type FormerName,
   NO_COLLECTIONS,
-} from '../../collections/catalog/collections.ts'
+} from '../../state/tables/catalog/collections.ts'
 
 export type CollectionCounts = { readonly total: number; readonly loaded: number }
 

@@ -5,17 +5,17 @@ import { gunzipSync } from 'node:zlib'
 import fc from 'fast-check'
 import { ControlState, creation } from '../../../test/support/control-state.ts'
 import { fromWideJson } from '../../base/json/wide-json.ts'
+import type { ControlCommand, ControlReply } from '../../state/machines/control-machine.ts'
 import {
   CHANGE_LOG_LENGTH,
   COLLECTIONS_KEY,
   encodeSingleRecord,
   entriesOf,
-} from '../../collections/catalog/catalog-records.ts'
-import type { CollectionsChange } from '../../collections/catalog/change.ts'
-import { type Collection, type Collections, collectionNamed } from '../../collections/catalog/collections.ts'
-import type { Lane } from '../../collections/jobs/job.ts'
-import type { SnapshotChange } from '../../collections/snapshot/snapshot-change.ts'
-import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
+} from '../../state/tables/catalog/catalog-records.ts'
+import type { CollectionsChange } from '../../state/tables/catalog/change.ts'
+import { type Collection, type Collections, collectionNamed } from '../../state/tables/catalog/collections.ts'
+import type { Lane } from '../../state/tables/jobs/job.ts'
+import type { SnapshotChange } from '../../state/tables/snapshot/snapshot-change.ts'
 import { type CatalogSources, ChangeRefused, CollectionCatalog } from './collection-catalog.ts'
 
 const ALLOCATION = { kind: 'allocateRowIds', count: 1 } as const

@@ -4,10 +4,10 @@ import { createSimClock } from '../../../sim/world/clock.ts'
 import { createSimRandom } from '../../../sim/world/random.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { StorageError } from '../../base/errors/errors.ts'
-import { shardId } from '../../collections/shard/shard-records.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
+import { shardId } from '../../state/tables/shard/shard-records.ts'
+import { createLocalViews } from '../views/collection-views.ts'
 import { CollectionService } from './collection-service.ts'
-import { createLocalViews } from './collection-views.ts'
 
 test('a read that is waiting for rows is rejected when the node stops', async () => {
   const scheduler = createScheduler()

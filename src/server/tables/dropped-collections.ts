@@ -3,11 +3,11 @@
  * It also expires the temporary collections of rebuilds. Runs on the control leader; a new leader resumes the work.
  */
 
-import { parseDropped, ShardStep } from '../../collections/shard/execute-shard.ts'
-import { shardId } from '../../collections/shard/shard-records.ts'
 import { type Clock, sleep, type Timer } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import { startPeriodicTask } from '../../env/periodic-task.ts'
+import { parseDropped, ShardStep } from '../../state/tables/shard/execute-shard.ts'
+import { shardId } from '../../state/tables/shard/shard-records.ts'
 import type { CollectionCatalog } from './collection-catalog.ts'
 import type { ShardRouter } from './shard-router.ts'
 

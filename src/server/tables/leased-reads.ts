@@ -6,11 +6,11 @@
 import { storageError } from '../../base/errors/errors.ts'
 import { type MemoryLease, TOO_LARGE } from '../../base/memory-lease.ts'
 import { UNLEASED_BYTES_MAX } from '../../base/memory-plan.ts'
-import type { Rows } from '../../collections/column.ts'
-import { decodeRows } from '../../collections/rows-codec.ts'
-import { aggregateBytes, GROUP_BYTES } from '../../collections/view/group-table.ts'
-import { decodedBytes, VALUE_BYTES } from '../../collections/view/result-size.ts'
-import type { ViewReply, ViewRequest } from './view-messages.ts'
+import type { Rows } from '../../state/tables/column.ts'
+import { decodeRows } from '../../state/tables/rows-codec.ts'
+import { aggregateBytes, GROUP_BYTES } from '../../state/tables/view/group-table.ts'
+import { decodedBytes, VALUE_BYTES } from '../../state/tables/view/result-size.ts'
+import type { ViewReply, ViewRequest } from '../views/view-messages.ts'
 
 /** The headroom for rows that are written while a read waits. It also bounds the number of repetitions. */
 const GROWTH = 1.0625

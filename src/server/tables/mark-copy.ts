@@ -4,12 +4,12 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { CollectionsChange } from '../../collections/catalog/change.ts'
-import { type Collection, type Collections, collectionNamed } from '../../collections/catalog/collections.ts'
-import { type ReadPositions, subjectOf } from '../../collections/catalog/row-marks.ts'
-import { millisecondsOf } from '../../collections/hybrid-time.ts'
-import { parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
-import { shardId } from '../../collections/shard/shard-records.ts'
+import type { CollectionsChange } from '../../state/tables/catalog/change.ts'
+import { type Collection, type Collections, collectionNamed } from '../../state/tables/catalog/collections.ts'
+import { type ReadPositions, subjectOf } from '../../state/tables/catalog/row-marks.ts'
+import { millisecondsOf } from '../../state/tables/hybrid-time.ts'
+import { parseHeadReply, ShardStep } from '../../state/tables/shard/execute-shard.ts'
+import { shardId } from '../../state/tables/shard/shard-records.ts'
 import type { ShardRouter } from './shard-router.ts'
 
 /**

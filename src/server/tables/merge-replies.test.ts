@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { makeColumn, makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
-import type { Rows } from '../../collections/column.ts'
-import { DataType, type Schema } from '../../collections/schema.ts'
+import type { Rows } from '../../state/tables/column.ts'
+import { DataType, type Schema } from '../../state/tables/schema.ts'
+import type { GroupBy, Hits, ViewRequest } from '../views/view-messages.ts'
 import { mergeHits, mergeRows } from './merge-replies.ts'
-import type { GroupBy, Hits, ViewRequest } from './view-messages.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
 const COLOUR = makeField(101, 'colour', DataType.int32, { isNullable: true })

@@ -1,14 +1,14 @@
 /** Merges the replies of several shards: rows by primary key, hits by score and then by primary key. */
 import assert from 'node:assert/strict'
-import type { Column, Rows } from '../../collections/column.ts'
-import { isLargerCloser, type Metric } from '../../collections/distance/metric.ts'
-import { gatherRows } from '../../collections/gather-rows.ts'
-import { joinRows } from '../../collections/join-rows.ts'
-import { primaryKeyOf, type Schema } from '../../collections/schema.ts'
-import { compareKeys } from '../../collections/view/key-order.ts'
-import { firstRows, type OrderKey, rowComparator, withKeyOrder } from '../../collections/view/row-order.ts'
-import { pickGroups } from '../../collections/view/search/group-hits.ts'
-import type { Hits, ViewRequest } from './view-messages.ts'
+import type { Column, Rows } from '../../state/tables/column.ts'
+import { isLargerCloser, type Metric } from '../../state/tables/distance/metric.ts'
+import { gatherRows } from '../../state/tables/gather-rows.ts'
+import { joinRows } from '../../state/tables/join-rows.ts'
+import { primaryKeyOf, type Schema } from '../../state/tables/schema.ts'
+import { compareKeys } from '../../state/tables/view/key-order.ts'
+import { firstRows, type OrderKey, rowComparator, withKeyOrder } from '../../state/tables/view/row-order.ts'
+import { pickGroups } from '../../state/tables/view/search/group-hits.ts'
+import type { Hits, ViewRequest } from '../views/view-messages.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 

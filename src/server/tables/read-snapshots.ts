@@ -5,18 +5,18 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import { storageError } from '../../base/errors/errors.ts'
-import { type Collection, type Collections, collectionNamed } from '../../collections/catalog/collections.ts'
-import { expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
-import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import type { Clock, Timer } from '../../env/clock.ts'
 import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import { type Collection, type Collections, collectionNamed } from '../../state/tables/catalog/collections.ts'
+import { expiryFieldOf, lifeSecondsOf } from '../../state/tables/catalog/row-life.ts'
+import { ShardStep } from '../../state/tables/shard/execute-shard.ts'
+import type { CollectionViews } from '../views/collection-views.ts'
+import { type SnapshotUse, snapshotLost, type ViewReply } from '../views/view-messages.ts'
+import { RELOADED } from '../views/view-pins.ts'
 import type { CollectionCatalog } from './collection-catalog.ts'
-import type { CollectionViews } from './collection-views.ts'
 import type { ShardFeed } from './feeds/shard-feed.ts'
 import type { ShardFeeds } from './feeds/shard-feeds.ts'
 import { isServed } from './shard-scope.ts'
-import { RELOADED } from './view-host/view-pins.ts'
-import { type SnapshotUse, snapshotLost, type ViewReply } from './view-messages.ts'
 
 const IDLE_MS = 60_000
 const LIFETIME_MS = 3_600_000

@@ -2,7 +2,7 @@
  * Lets the replicas of a shard rebuild their vector indexes one after another. They apply the same deletions, so they would
  * otherwise all start in the same second and slow every node at once.
  *
- * A node whose views request a rebuild (view-host/vector-indexes/rebuild-gate.ts) asks the shard's other voters at each poll. A
+ * A node whose views request a rebuild (server/views/vector-indexes/rebuild-gate.ts) asks the shard's other voters at each poll. A
  * peer objects if it has the turn or has waited longer. The node takes the turn when nobody objects.
  *
  * Failure model: a peer that is unreachable or does not know the request does not object. A partition or clock skew can
@@ -16,7 +16,7 @@ import { startPeriodicTask } from '../../env/periodic-task.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import { timedRequest } from '../../replica/transport/timed-request.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
-import type { CollectionViews } from './collection-views.ts'
+import type { CollectionViews } from '../views/collection-views.ts'
 
 const POLL_MS = 1_000
 const TIMEOUT_MS = 2_000

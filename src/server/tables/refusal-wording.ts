@@ -3,15 +3,15 @@
  * has only the text for Milvus clients. The node that proposed the change knows its fields, so it builds the wordings that
  * the change can cause, and picks the one that the reply has.
  */
-import type { CollectionsChange } from '../../collections/catalog/change.ts'
-import type { Wording } from '../../collections/request/library-wording.ts'
+import type { CollectionsChange } from '../../state/tables/catalog/change.ts'
+import type { Wording } from '../../state/tables/request/library-wording.ts'
 import {
   aliasNotFound,
   databaseNotFound,
   indexNotFound,
   tableExists,
   tableNotFound,
-} from '../../collections/request/messages.ts'
+} from '../../state/tables/request/messages.ts'
 
 export function wordRefusal(change: CollectionsChange, message: string): Wording | string {
   return [...possibleWordings(change)].find((wording) => wording.message === message) ?? message

@@ -14,10 +14,10 @@ import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
 import { RequestKind } from '../../replica/transport/request-kinds.ts'
 import type { Respond, Transport } from '../../replica/transport/transport.ts'
+import { readReply, readRequest, writeReply, writeRequest } from '../views/view-codec.ts'
+import type { ViewReply, ViewRequest } from '../views/view-messages.ts'
 import { readLeased } from './leased-reads.ts'
 import type { ShardHolders } from './shard-holders.ts'
-import { readReply, readRequest, writeReply, writeRequest } from './view-codec.ts'
-import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 const GATEWAY_CHECK_MS = 1_000
 const HOLDER_CHECK_MS = 100

@@ -7,7 +7,7 @@
 import type { ByteString } from '../../base/bytes.ts'
 import type { ReplicaId } from '../../base/ids.ts'
 import type { Transport } from '../../replica/transport/transport.ts'
-import type { ViewRequest } from './view-messages.ts'
+import type { ViewRequest } from '../views/view-messages.ts'
 
 /** Lower is better. */
 const Suspicion = { none: 0, overdue: 1, unresponsive: 2 } as const

@@ -1,5 +1,5 @@
 /**
- * Routes shard commands (collections/shard/execute-shard.ts) and atomic commits to the group that owns their slots, including
+ * Routes shard commands (state/tables/shard/execute-shard.ts) and atomic commits to the group that owns their slots, including
  * during a slot migration.
  *
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
@@ -10,14 +10,14 @@ import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot, slotOfShard } from '../.
 import type { ByteString } from '../../base/bytes.ts'
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import { type GroupId, type ReplicaId, SLOT_COUNT } from '../../base/ids.ts'
-import { type Catalog, groupOfSlot, soleGroup } from '../../cluster/catalog.ts'
-import { ShardStep } from '../../collections/shard/execute-shard.ts'
 import { type Clock, sleep } from '../../env/clock.ts'
-import type { KvCommand, WatchedKey } from '../../kv/command.ts'
-import { carriedCommands, type OutboxCommand } from '../../kv/outbox/outbox-command.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
-import { isOutOfScope, peerOfRefusal } from '../../kv/slots/out-of-scope.ts'
-import { shardsGainingRows } from '../data-machine.ts'
+import { type Catalog, groupOfSlot, soleGroup } from '../../state/cluster/catalog.ts'
+import type { KvCommand, WatchedKey } from '../../state/keys/command.ts'
+import { carriedCommands, type OutboxCommand } from '../../state/keys/outbox/outbox-command.ts'
+import { isError, type Reply } from '../../state/keys/reply.ts'
+import { isOutOfScope, peerOfRefusal } from '../../state/keys/slots/out-of-scope.ts'
+import { shardsGainingRows } from '../../state/machines/data-machine.ts'
+import { ShardStep } from '../../state/tables/shard/execute-shard.ts'
 import type { GroupRouter } from '../routing/group-router.ts'
 import { failureError } from '../routing/operation.ts'
 
@@ -99,7 +99,7 @@ export class ShardRouter {
     })
   }
 
-  /** Whether an ordered session orders its writes across these slots, because one watermark covers them (kv/sessions/session.ts). */
+  /** Whether an ordered session orders its writes across these slots, because one watermark covers them (state/keys/sessions/session.ts). */
   ordersAllSlots(slots: ReadonlySet<number>): boolean {
     const catalog = this.#world.catalog()
     if (catalog === null || soleGroup(catalog) === null) return false
@@ -248,7 +248,7 @@ function bytesOf(reply: Reply): ByteString {
   throw refused(isError(reply) ? reply.text : JSON.stringify(reply))
 }
 
-/** The group rejected the command's session tag (kv/sessions/session.ts). */
+/** The group rejected the command's session tag (state/keys/sessions/session.ts). */
 function refused(text: string): StorageError {
   return storageError('outcomeUnknown', { message: `the group answered: ${text}` })
 }

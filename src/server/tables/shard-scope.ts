@@ -1,7 +1,7 @@
-/** The state of a shard's slot in a group's scope (kv/slots/scope.ts). */
+/** The state of a shard's slot in a group's scope (state/keys/slots/scope.ts). */
 import { slotOfShard } from '../../base/buckets.ts'
 import type { ByteString } from '../../base/bytes.ts'
-import { rangeOfSlot, type SlotState, scopeOf } from '../../kv/slots/scope.ts'
+import { rangeOfSlot, type SlotState, scopeOf } from '../../state/keys/slots/scope.ts'
 
 /** Whether the group is deleting its records of the shard, or has deleted them. */
 export function hasLeft(scopeText: ByteString, shard: ByteString): boolean {

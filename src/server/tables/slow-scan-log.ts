@@ -1,8 +1,8 @@
 /** Warns about reads that examined far more rows than they needed. It logs field names, never filter values. */
 
-import type { ReadPlan } from '../../collections/view/read-plan.ts'
 import type { Clock } from '../../env/clock.ts'
 import type { Logger } from '../../env/logger.ts'
+import type { ReadPlan } from '../../state/tables/view/read-plan.ts'
 
 /** Within this interval, each combination of a collection and fields is logged once. */
 const INTERVAL_MS = 600_000

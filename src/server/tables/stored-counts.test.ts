@@ -10,7 +10,7 @@ import {
   queryRequest,
 } from '../../../sim/workloads/rows/row-messages.ts'
 import { CollectionClient } from '../../../test/support/collections/collection-client.ts'
-import type { RunningNode } from '../node-options.ts'
+import type { RunningNode } from '../node/node-options.ts'
 
 const ROWS = ofCollection('rows')
 

@@ -6,14 +6,18 @@
  */
 import type { ByteString } from '../../base/bytes.ts'
 import type { CancelSignal } from '../../base/cancellation.ts'
+import { type Clock, logicalNowMs } from '../../env/clock.ts'
+import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import type { FrozenState } from '../../replica/state/frozen-state.ts'
+import { shardPrefix } from '../../state/keys/record-keys.ts'
 import {
   type Collection,
   type Collections,
   collectionWithId,
   fieldWithId,
-} from '../../collections/catalog/collections.ts'
-import { expiredBefore, expiryFieldOf, lifeSecondsOf } from '../../collections/catalog/row-life.ts'
-import type { Rows } from '../../collections/column.ts'
+} from '../../state/tables/catalog/collections.ts'
+import { expiredBefore, expiryFieldOf, lifeSecondsOf } from '../../state/tables/catalog/row-life.ts'
+import type { Rows } from '../../state/tables/column.ts'
 import {
   decodeStoredBatch,
   encodeRecordBatch,
@@ -22,8 +26,8 @@ import {
   REVISION_FIELD,
   SECONDS_FIELD,
   type StoredBatch,
-} from '../../collections/record-batch.ts'
-import { DataType, primaryKeyOf } from '../../collections/schema.ts'
+} from '../../state/tables/record-batch.ts'
+import { DataType, primaryKeyOf } from '../../state/tables/schema.ts'
 import {
   batchKey,
   EMPTY_HEAD,
@@ -33,16 +37,12 @@ import {
   sequenceOfBatch,
   shardId,
   u64Bytes,
-} from '../../collections/shard/shard-records.ts'
-import { KeyWindow } from '../../collections/view/key-window.ts'
-import { type Clock, logicalNowMs } from '../../env/clock.ts'
-import { shardPrefix } from '../../kv/record-keys.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { FrozenState } from '../../replica/state/frozen-state.ts'
-import type { CollectionViews } from './collection-views.ts'
+} from '../../state/tables/shard/shard-records.ts'
+import { KeyWindow } from '../../state/tables/view/key-window.ts'
+import type { CollectionViews } from '../views/collection-views.ts'
+import type { ViewReply, ViewRequest } from '../views/view-messages.ts'
 import { mergeRows } from './merge-replies.ts'
 import { isServed } from './shard-scope.ts'
-import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 /** The shard id of the temporary view. It cannot collide with a real shard, because no collection has the id 0. */
 const TEMPORARY_VIEW = shardId({ collection: 0, number: 0 })

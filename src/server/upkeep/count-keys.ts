@@ -1,10 +1,10 @@
 /** The key counts of a node's data groups, for INFO and status. */
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { databasesAt } from '../../kv/keyspace/databases.ts'
-import { type DatabaseCounts, readCounts } from '../../kv/keyspace/key-counts.ts'
-import type { Reply } from '../../kv/reply.ts'
 import type { Group } from '../../replica/group/group.ts'
+import type { KvCommand } from '../../state/keys/command.ts'
+import { databasesAt } from '../../state/keys/keyspace/databases.ts'
+import { type DatabaseCounts, readCounts } from '../../state/keys/keyspace/key-counts.ts'
+import type { Reply } from '../../state/keys/reply.ts'
 
 type Groups = Iterable<Pick<Group<KvCommand, Reply>, 'store'>>
 

@@ -4,13 +4,13 @@
  * of commands per round adapts to the backlog and to the duration of the last round.
  */
 
-import { backoff } from '../base/backoff.ts'
-import { type Clock, logicalNowMs, setPollTimer, type Timer } from '../env/clock.ts'
-import type { KvCommand, MaintenanceCommand } from '../kv/command.ts'
-import type { Reply } from '../kv/reply.ts'
-import { SESSION_CLOCK_TOLERANCE_MS } from '../kv/sessions/session.ts'
-import type { Group } from '../replica/group/group.ts'
-import { prefetchKeyCount } from './redis/count-keys.ts'
+import { backoff } from '../../base/backoff.ts'
+import { type Clock, logicalNowMs, setPollTimer, type Timer } from '../../env/clock.ts'
+import type { Group } from '../../replica/group/group.ts'
+import type { KvCommand, MaintenanceCommand } from '../../state/keys/command.ts'
+import type { Reply } from '../../state/keys/reply.ts'
+import { SESSION_CLOCK_TOLERANCE_MS } from '../../state/keys/sessions/session.ts'
+import { prefetchKeyCount } from './count-keys.ts'
 
 type MaintenanceTask = {
   readonly command: MaintenanceCommand & { readonly limit: number }

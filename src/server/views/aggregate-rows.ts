@@ -1,13 +1,13 @@
 /** Aggregates the chosen rows of a shard. Its memory is proportional to the groups. */
 
-import { type Column, hasValue } from '../../../collections/column.ts'
-import { isTimeZone } from '../../../collections/filter/time/time-zone.ts'
-import type { Field } from '../../../collections/schema.ts'
-import type { Task } from '../../../collections/task.ts'
-import { type Aggregation, GroupTable } from '../../../collections/view/group-table.ts'
-import type { Segment } from '../../../collections/view/segment.ts'
-import type { ShardRead } from '../../../collections/view/shard-read.ts'
-import type { ViewReply } from '../view-messages.ts'
+import { type Column, hasValue } from '../../state/tables/column.ts'
+import { isTimeZone } from '../../state/tables/filter/time/time-zone.ts'
+import type { Field } from '../../state/tables/schema.ts'
+import type { Task } from '../../state/tables/task.ts'
+import { type Aggregation, GroupTable } from '../../state/tables/view/group-table.ts'
+import type { Segment } from '../../state/tables/view/segment.ts'
+import type { ShardRead } from '../../state/tables/view/shard-read.ts'
+import type { ViewReply } from './view-messages.ts'
 
 const NO_ROWS = new Uint32Array(0)
 /** The batch size for fixed-width columns. */

@@ -1,24 +1,28 @@
 /** Translates a request into a read of one view, and its result into a reply. view-host.ts maps the errors. */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../../base/bytes.ts'
-import { unreachable } from '../../../base/unreachable.ts'
-import type { Column, Rows } from '../../../collections/column.ts'
-import { type Expiry, unexpiredRows, withoutExpired } from '../../../collections/filter/expired-rows.ts'
-import { type Field, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import type { Task } from '../../../collections/task.ts'
-import type { ReadTrace } from '../../../collections/view/read-plan.ts'
-import { searchGroups } from '../../../collections/view/search/group-hits.ts'
-import { type SearchResult, ShardSearch } from '../../../collections/view/search/search.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { unreachable } from '../../base/unreachable.ts'
+import type { Column, Rows } from '../../state/tables/column.ts'
+import { type Expiry, unexpiredRows, withoutExpired } from '../../state/tables/filter/expired-rows.ts'
+import { type Field, primaryKeyOf, type Schema } from '../../state/tables/schema.ts'
+import type { Task } from '../../state/tables/task.ts'
+import type { ReadTrace } from '../../state/tables/view/read-plan.ts'
+import { searchGroups } from '../../state/tables/view/search/group-hits.ts'
+import { type SearchResult, ShardSearch } from '../../state/tables/view/search/search.ts'
 import {
   defaultExpansion,
   type Proposer,
   type SearchedSegment,
   type SearchRequest,
-} from '../../../collections/view/search/search-segment.ts'
-import { shardStatistics } from '../../../collections/view/search/search-sparse.ts'
-import type { PinnedChoice, ShardRead } from '../../../collections/view/shard-read.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
+} from '../../state/tables/view/search/search-segment.ts'
+import { shardStatistics } from '../../state/tables/view/search/search-sparse.ts'
+import type { PinnedChoice, ShardRead } from '../../state/tables/view/shard-read.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
+import { aggregateRows } from './aggregate-rows.ts'
+import { countGroups } from './count-groups.ts'
+import type { KnownFilters } from './known-filters.ts'
+import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
 import {
   PARTITION_FIELD,
   type RowChoice,
@@ -26,11 +30,7 @@ import {
   UNKNOWN_FIELD,
   type ViewReply,
   type ViewRequest,
-} from '../view-messages.ts'
-import { aggregateRows } from './aggregate-rows.ts'
-import { countGroups } from './count-groups.ts'
-import type { KnownFilters } from './known-filters.ts'
-import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
+} from './view-messages.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 export type Hosted = {

@@ -2,12 +2,12 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import type { CancelSignal } from '../../base/cancellation.ts'
-import { extractBatch } from '../../collections/record-batch.ts'
-import type { ShardSelection, ShardStatus } from './view-host/shard-status.ts'
-import type { RebuildRequest } from './view-host/vector-indexes/rebuild-gate.ts'
-import type { SegmentIndexes } from './view-host/vector-indexes/segment-indexes.ts'
-import { ViewHost } from './view-host/view-host.ts'
-import type { MemoryPressure, ViewMemory } from './view-host/view-memory.ts'
+import { extractBatch } from '../../state/tables/record-batch.ts'
+import type { ShardSelection, ShardStatus } from './shard-status.ts'
+import type { RebuildRequest } from './vector-indexes/rebuild-gate.ts'
+import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
+import { ViewHost } from './view-host.ts'
+import type { MemoryPressure, ViewMemory } from './view-memory.ts'
 import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts'
 
 export interface CollectionViews {

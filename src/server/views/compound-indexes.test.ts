@@ -1,7 +1,7 @@
 /** Counts the rows that reads examine in a table with skewed tenants. `ROWS=N` sets its size. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeField, tableOf } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
 import {
   definitionOf,
   HostedShard,
@@ -9,12 +9,12 @@ import {
   SHARD,
   textSearch,
   where,
-} from '../../../../test/support/collections/hosted-shard.ts'
-import { parseOrderBy } from '../../../collections/request/order-by.ts'
-import { DataType } from '../../../collections/schema.ts'
-import { encodePosition } from '../../../collections/view/order-position.ts'
-import { withKeyOrder } from '../../../collections/view/row-order.ts'
-import type { ViewRequest } from '../view-messages.ts'
+} from '../../../test/support/collections/hosted-shard.ts'
+import { parseOrderBy } from '../../state/tables/request/order-by.ts'
+import { DataType } from '../../state/tables/schema.ts'
+import { encodePosition } from '../../state/tables/view/order-position.ts'
+import { withKeyOrder } from '../../state/tables/view/row-order.ts'
+import type { ViewRequest } from './view-messages.ts'
 
 const ROW_COUNT = Number(process.env['ROWS'] ?? 20_000)
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })

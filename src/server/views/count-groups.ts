@@ -1,13 +1,13 @@
 /** Counts the chosen rows of a shard for each value of a field or JSON path. Its memory is proportional to the groups. */
 
-import { rowsOfBits } from '../../../collections/bitmap.ts'
-import { compilePath } from '../../../collections/filter/compile-operands.ts'
-import { consecutiveRows } from '../../../collections/gather-rows.ts'
-import type { Field, ScalarValue } from '../../../collections/schema.ts'
-import type { Task } from '../../../collections/task.ts'
-import { GROUP_BYTES, GROUPS_MAX, VALUE_CHARS_MAX, valuesOf } from '../../../collections/view/group-table.ts'
-import type { ShardRead } from '../../../collections/view/shard-read.ts'
-import type { ViewReply } from '../view-messages.ts'
+import { rowsOfBits } from '../../state/tables/bitmap.ts'
+import { compilePath } from '../../state/tables/filter/compile-operands.ts'
+import { consecutiveRows } from '../../state/tables/gather-rows.ts'
+import type { Field, ScalarValue } from '../../state/tables/schema.ts'
+import type { Task } from '../../state/tables/task.ts'
+import { GROUP_BYTES, GROUPS_MAX, VALUE_CHARS_MAX, valuesOf } from '../../state/tables/view/group-table.ts'
+import type { ShardRead } from '../../state/tables/view/shard-read.ts'
+import type { ViewReply } from './view-messages.ts'
 
 /** A Timestamptz is returned as microseconds. */
 export function* countGroups(

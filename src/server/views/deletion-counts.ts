@@ -2,15 +2,15 @@
  * Records how many rows each recent deletion batch removed from its view. A delete by key asks for that number after its write, so it
  * needs no read before it and cannot conflict (docs/internals/formats/collections.md, "Delete counts").
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import { expiredBefore } from '../../../collections/catalog/row-life.ts'
-import type { Column } from '../../../collections/column.ts'
-import { unexpiredRows } from '../../../collections/filter/expired-rows.ts'
-import { millisecondsOf } from '../../../collections/hybrid-time.ts'
-import type { StoredBatch } from '../../../collections/record-batch.ts'
-import { gatherPlaces } from '../../../collections/view/row-places.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
-import type { ShardDefinition, ViewReply } from '../view-messages.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { expiredBefore } from '../../state/tables/catalog/row-life.ts'
+import type { Column } from '../../state/tables/column.ts'
+import { unexpiredRows } from '../../state/tables/filter/expired-rows.ts'
+import { millisecondsOf } from '../../state/tables/hybrid-time.ts'
+import type { StoredBatch } from '../../state/tables/record-batch.ts'
+import { gatherPlaces } from '../../state/tables/view/row-places.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
+import type { ShardDefinition, ViewReply } from './view-messages.ts'
 
 /** A node keeps the counts of at least this many batches, and at most twice as many. */
 const GENERATION_BATCHES = 16_384

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimLog } from '../../../../sim/world/logger.ts'
-import { createSimRandom } from '../../../../sim/world/random.ts'
-import { createScheduler } from '../../../../sim/world/scheduler.ts'
-import { makeField, tableOf } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { createSimLog } from '../../../sim/world/logger.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
 import {
   definitionOf,
   denseSearch,
@@ -12,22 +12,22 @@ import {
   SHARD,
   vectorOf,
   where,
-} from '../../../../test/support/collections/hosted-shard.ts'
-import { MemorySpillFile } from '../../../../test/support/collections/memory-spill-file.ts'
-import { countBits } from '../../../collections/bitmap.ts'
-import type { Rows } from '../../../collections/column.ts'
-import { VectorArena } from '../../../collections/distance/vector-arena.ts'
-import { evaluateFilter } from '../../../collections/filter/evaluate-filter.ts'
-import { compileFilter } from '../../../collections/filter/parse-filter.ts'
-import { WHERE_TEMPLATE } from '../../../collections/filter/syntax/parse-syntax.ts'
-import { sampleRows } from '../../../collections/gather-rows.ts'
-import { DataType } from '../../../collections/schema.ts'
-import { finish, type Task } from '../../../collections/task.ts'
-import { ColumnCache } from '../../../collections/view/column-cache.ts'
-import { Segment } from '../../../collections/view/segment.ts'
-import type { ViewReply, ViewRequest } from '../view-messages.ts'
+} from '../../../test/support/collections/hosted-shard.ts'
+import { MemorySpillFile } from '../../../test/support/collections/memory-spill-file.ts'
+import { countBits } from '../../state/tables/bitmap.ts'
+import type { Rows } from '../../state/tables/column.ts'
+import { VectorArena } from '../../state/tables/distance/vector-arena.ts'
+import { evaluateFilter } from '../../state/tables/filter/evaluate-filter.ts'
+import { compileFilter } from '../../state/tables/filter/parse-filter.ts'
+import { WHERE_TEMPLATE } from '../../state/tables/filter/syntax/parse-syntax.ts'
+import { sampleRows } from '../../state/tables/gather-rows.ts'
+import { DataType } from '../../state/tables/schema.ts'
+import { finish, type Task } from '../../state/tables/task.ts'
+import { ColumnCache } from '../../state/tables/view/column-cache.ts'
+import { Segment } from '../../state/tables/view/segment.ts'
 import { SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
+import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 type Random = ReturnType<typeof createSimRandom>
 

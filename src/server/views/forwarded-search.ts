@@ -5,11 +5,11 @@
  * Failure model: the view declines a search that cannot be planned. The gateway then plans it, and reports the error.
  */
 
-import { expiredBefore } from '../../../collections/catalog/row-life.ts'
-import { rowsBytes } from '../../../collections/rows-codec.ts'
-import { shapeKeyOf } from '../../activity/query-shape.ts'
-import type { ForwardedRequest, ShardDefinition, ViewReply, ViewRequest } from '../view-messages.ts'
+import { expiredBefore } from '../../state/tables/catalog/row-life.ts'
+import { rowsBytes } from '../../state/tables/rows-codec.ts'
+import { shapeKeyOf } from './query-shape.ts'
 import { ANSWERED_BYTES_MAX, type ReadPlanner } from './run-program.ts'
+import type { ForwardedRequest, ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts'
 
 type ResolvedSearch = {
   readonly request: ViewRequest

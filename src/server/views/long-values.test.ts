@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimLog } from '../../../../sim/world/logger.ts'
-import { createSimRandom } from '../../../../sim/world/random.ts'
-import { createScheduler } from '../../../../sim/world/scheduler.ts'
-import { makeField, tableOf } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { createSimLog } from '../../../sim/world/logger.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
 import {
   definitionOf,
   denseSearch,
@@ -12,18 +12,15 @@ import {
   SHARD,
   vectorOf,
   where,
-} from '../../../../test/support/collections/hosted-shard.ts'
-import {
-  MemorySpillFile,
-  type SpillFileFault,
-} from '../../../../test/support/collections/memory-spill-file.ts'
-import type { RecordBatch } from '../../../collections/record-batch.ts'
-import { DataType } from '../../../collections/schema.ts'
-import { finish } from '../../../collections/task.ts'
-import { ColumnCache } from '../../../collections/view/column-cache.ts'
-import type { ViewRequest } from '../view-messages.ts'
+} from '../../../test/support/collections/hosted-shard.ts'
+import { MemorySpillFile, type SpillFileFault } from '../../../test/support/collections/memory-spill-file.ts'
+import type { RecordBatch } from '../../state/tables/record-batch.ts'
+import { DataType } from '../../state/tables/schema.ts'
+import { finish } from '../../state/tables/task.ts'
+import { ColumnCache } from '../../state/tables/view/column-cache.ts'
 import { type LongValuePlacement, SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
+import type { ViewRequest } from './view-messages.ts'
 
 const FIELDS = [
   makeField(100, 'id', DataType.int64, { isPrimaryKey: true }),

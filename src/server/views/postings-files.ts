@@ -6,19 +6,19 @@
  * and a full disk removes all files.
  */
 import { Buffer } from 'node:buffer'
-import { backoff } from '../../../base/backoff.ts'
-import type { ByteString } from '../../../base/bytes.ts'
-import { sha256Hex } from '../../../base/checksum.ts'
-import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
-import type { Field } from '../../../collections/schema.ts'
-import { finish, type Task } from '../../../collections/task.ts'
-import type { InvertedIndex, PostingsFile } from '../../../collections/text/inverted-index.ts'
-import { decodePostings, encodePostings } from '../../../collections/text/postings-codec.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
-import type { Logger } from '../../../env/logger.ts'
-import type { PostingsFolder } from '../../../env/postings-folder.ts'
-import type { IndexSource } from '../view-messages.ts'
+import { backoff } from '../../base/backoff.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { sha256Hex } from '../../base/checksum.ts'
+import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { PostingsFolder } from '../../env/postings-folder.ts'
+import type { Field } from '../../state/tables/schema.ts'
+import { finish, type Task } from '../../state/tables/task.ts'
+import type { InvertedIndex, PostingsFile } from '../../state/tables/text/inverted-index.ts'
+import { decodePostings, encodePostings } from '../../state/tables/text/postings-codec.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
 import { formatPostingsFile, hexOfShard, parsePostingsFile } from './vector-indexes/index-file-name.ts'
+import type { IndexSource } from './view-messages.ts'
 
 /** A save rewrites the whole file. Below this share of changed tokens, it costs more than their analysis after a restart. */
 const CHANGED_SHARE_MIN = 1 / 256

@@ -6,14 +6,14 @@
  * A prepared filter belongs to one version of a table. It holds no index, because a view may evict those.
  */
 import assert from 'node:assert/strict'
-import { utf8ToBytes } from '../../../base/bytes.ts'
-import type { RowFilter } from '../../../collections/executor/program.ts'
-import type { Table } from '../../../collections/executor/table.ts'
-import { type KeyRange, rangesOfValue } from '../../../collections/scalar-index/key-ranges.ts'
-import type { ScalarIndex } from '../../../collections/scalar-index/scalar-index.ts'
-import { DataType } from '../../../collections/schema.ts'
-import { type EqualityLookup, isSortedBy } from '../../../collections/view/equality-lookup.ts'
-import type { OrderKey } from '../../../collections/view/row-order.ts'
+import { utf8ToBytes } from '../../base/bytes.ts'
+import type { RowFilter } from '../../state/tables/executor/program.ts'
+import type { Table } from '../../state/tables/executor/table.ts'
+import { type KeyRange, rangesOfValue } from '../../state/tables/scalar-index/key-ranges.ts'
+import type { ScalarIndex } from '../../state/tables/scalar-index/scalar-index.ts'
+import { DataType } from '../../state/tables/schema.ts'
+import { type EqualityLookup, isSortedBy } from '../../state/tables/view/equality-lookup.ts'
+import type { OrderKey } from '../../state/tables/view/row-order.ts'
 
 const FILTERS_PER_TABLE_MAX = 64
 /** The names that a `where` gives to its values. A filter with more values is not prepared. */

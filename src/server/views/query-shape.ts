@@ -1,14 +1,14 @@
 /** The shape of a query: its filter and order without their values, and the index that would serve it. */
 
-import type { Collection } from '../../collections/catalog/collections.ts'
-import { scalarIndexesOf } from '../../collections/catalog/scalar-indexes.ts'
-import { FilterError } from '../../collections/filter/filter-error.ts'
-import { parseSyntax, type TemplateValue } from '../../collections/filter/syntax/parse-syntax.ts'
-import type { Name, Syntax } from '../../collections/filter/syntax/syntax.ts'
-import { isIndexable } from '../../collections/scalar-index/key-column.ts'
-import { dynamicFieldOf, fieldNamed } from '../../collections/schema.ts'
-import { idFieldOf } from '../../collections/sharding.ts'
-import type { OrderKey } from '../../collections/view/row-order.ts'
+import type { Collection } from '../../state/tables/catalog/collections.ts'
+import { scalarIndexesOf } from '../../state/tables/catalog/scalar-indexes.ts'
+import { FilterError } from '../../state/tables/filter/filter-error.ts'
+import { parseSyntax, type TemplateValue } from '../../state/tables/filter/syntax/parse-syntax.ts'
+import type { Name, Syntax } from '../../state/tables/filter/syntax/syntax.ts'
+import { isIndexable } from '../../state/tables/scalar-index/key-column.ts'
+import { dynamicFieldOf, fieldNamed } from '../../state/tables/schema.ts'
+import { idFieldOf } from '../../state/tables/sharding.ts'
+import type { OrderKey } from '../../state/tables/view/row-order.ts'
 
 /** `equalities` and `ranges` are the conditions that every match passes, and that an index can serve. */
 export type FilterShape = { readonly text: string; readonly equalities: Name[]; readonly ranges: Name[] }

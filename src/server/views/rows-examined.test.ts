@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeColumn, makeField, tableOf } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { makeColumn, makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
 import {
   definitionOf,
   denseSearch,
@@ -10,13 +10,13 @@ import {
   textSearch,
   vectorOf,
   where,
-} from '../../../../test/support/collections/hosted-shard.ts'
-import { DataType } from '../../../collections/schema.ts'
-import { finish } from '../../../collections/task.ts'
-import type { ReadPlan } from '../../../collections/view/read-plan.ts'
-import { Segment } from '../../../collections/view/segment.ts'
-import type { ViewRequest } from '../view-messages.ts'
+} from '../../../test/support/collections/hosted-shard.ts'
+import { DataType } from '../../state/tables/schema.ts'
+import { finish } from '../../state/tables/task.ts'
+import type { ReadPlan } from '../../state/tables/view/read-plan.ts'
+import { Segment } from '../../state/tables/view/segment.ts'
 import { ViewHost } from './view-host.ts'
+import type { ViewRequest } from './view-messages.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
 const CREATED = makeField(101, 'created', DataType.int64)

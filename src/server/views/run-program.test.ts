@@ -3,9 +3,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { serialize } from 'node:v8'
-import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
-import { definitionOf, HostedShard, SHARD } from '../../../../test/support/collections/hosted-shard.ts'
-import { digestOf } from '../../../collections/executor/digest.ts'
+import { makeField } from '../../../test/support/collections/arbitrary-rows.ts'
+import { definitionOf, HostedShard, SHARD } from '../../../test/support/collections/hosted-shard.ts'
+import { digestOf } from '../../state/tables/executor/digest.ts'
 import type {
   Effect,
   Execution,
@@ -13,16 +13,16 @@ import type {
   ProgramStatement,
   RowFilter,
   RowOperation,
-} from '../../../collections/executor/program.ts'
-import type { Table } from '../../../collections/executor/table.ts'
-import { storedRows } from '../../../collections/missing-values.ts'
-import { DataType } from '../../../collections/schema.ts'
-import { affectsReads } from '../../../collections/shard/predicates.ts'
-import { finish, type Task } from '../../../collections/task.ts'
-import type { Cell } from '../../../collections/values/cells.ts'
-import { keysInBlock, type RowBlock, toRows } from '../../../collections/values/row-block.ts'
-import { ShardView } from '../../../collections/view/shard-view.ts'
-import type { ViewReply } from '../view-messages.ts'
+} from '../../state/tables/executor/program.ts'
+import type { Table } from '../../state/tables/executor/table.ts'
+import { storedRows } from '../../state/tables/missing-values.ts'
+import { DataType } from '../../state/tables/schema.ts'
+import { affectsReads } from '../../state/tables/shard/predicates.ts'
+import { finish, type Task } from '../../state/tables/task.ts'
+import type { Cell } from '../../state/tables/values/cells.ts'
+import { keysInBlock, type RowBlock, toRows } from '../../state/tables/values/row-block.ts'
+import { ShardView } from '../../state/tables/view/shard-view.ts'
+import type { ViewReply } from './view-messages.ts'
 
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
 const NUMBER = makeField(101, 'n', DataType.int64)

@@ -6,26 +6,27 @@
  * itself, and so reports every error in one place.
  */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { isCorruption } from '../../../base/errors/errors.ts'
-import { pooledArray } from '../../../base/pooled-array.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { executeProgram } from '../../../collections/executor/execute.ts'
-import { executeRound, type MemberLimits } from '../../../collections/executor/execute-round.ts'
-import type { Execution, Program, RowOperation } from '../../../collections/executor/program.ts'
-import type { Table } from '../../../collections/executor/table.ts'
-import { FilterError } from '../../../collections/filter/filter-error.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { encodeRows, rowsBytes } from '../../../collections/rows-codec.ts'
-import { DataType, type Field, isVector } from '../../../collections/schema.ts'
-import { runWhile, type Task } from '../../../collections/task.ts'
-import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
-import { type Cell, cellsIn } from '../../../collections/values/cells.ts'
-import { blockBytes, type RowBlock, toRows } from '../../../collections/values/row-block.ts'
-import { aggregateBytes } from '../../../collections/view/group-table.ts'
-import { AnswerTooLarge, NeedsMemory } from '../../../collections/view/result-size.ts'
-import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
-import { shapeKeyOf } from '../../activity/query-shape.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { isCorruption } from '../../base/errors/errors.ts'
+import { pooledArray } from '../../base/pooled-array.ts'
+import type { Collection } from '../../state/tables/catalog/collections.ts'
+import { executeProgram } from '../../state/tables/executor/execute.ts'
+import { executeRound, type MemberLimits } from '../../state/tables/executor/execute-round.ts'
+import type { Execution, Program, RowOperation } from '../../state/tables/executor/program.ts'
+import type { Table } from '../../state/tables/executor/table.ts'
+import { FilterError } from '../../state/tables/filter/filter-error.ts'
+import { RequestError } from '../../state/tables/request/request-error.ts'
+import { encodeRows, rowsBytes } from '../../state/tables/rows-codec.ts'
+import { DataType, type Field, isVector } from '../../state/tables/schema.ts'
+import { runWhile, type Task } from '../../state/tables/task.ts'
+import { LanguageLibraryError } from '../../state/tables/text/language-libraries.ts'
+import { type Cell, cellsIn } from '../../state/tables/values/cells.ts'
+import { blockBytes, type RowBlock, toRows } from '../../state/tables/values/row-block.ts'
+import { aggregateBytes } from '../../state/tables/view/group-table.ts'
+import { AnswerTooLarge, NeedsMemory } from '../../state/tables/view/result-size.ts'
+import { TextIndexTooLarge } from '../../state/tables/view/text-indexer.ts'
+import type { Hosted } from './answer-request.ts'
+import { shapeKeyOf } from './query-shape.ts'
 import {
   DECLINED,
   type ForwardedRequest,
@@ -34,8 +35,7 @@ import {
   type RoundRequest,
   type ViewReply,
   type ViewRequest,
-} from '../view-messages.ts'
-import type { Hosted } from './answer-request.ts'
+} from './view-messages.ts'
 import { type Run, ViewStore } from './view-store.ts'
 
 /** A larger result crosses the threads in its encoding, which the gateway can forward. */

@@ -2,11 +2,11 @@
  * Builds declared scalar indexes in the background after a load, a bulk insert or a new declaration, so that the first read
  * need not. Reads never depend on it.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import { isCorruption } from '../../../base/errors/errors.ts'
-import { LARGE_BUILD_ROWS } from '../../../collections/scalar-index/scalar-index.ts'
-import type { Task } from '../../../collections/task.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { isCorruption } from '../../base/errors/errors.ts'
+import { LARGE_BUILD_ROWS } from '../../state/tables/scalar-index/scalar-index.ts'
+import type { Task } from '../../state/tables/task.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
 
 const ALL_ROWS = { filter: null, partitions: null }
 

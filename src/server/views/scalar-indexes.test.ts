@@ -1,10 +1,10 @@
 /** Compares indexed reads, some of them suspended across writes, with plain scans. `SEEDS=N` runs more seeds. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimLog } from '../../../../sim/world/logger.ts'
-import { createSimRandom, type SimRandom } from '../../../../sim/world/random.ts'
-import { createScheduler } from '../../../../sim/world/scheduler.ts'
-import { makeField, tableOf, type Value } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { createSimLog } from '../../../sim/world/logger.ts'
+import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { makeField, tableOf, type Value } from '../../../test/support/collections/arbitrary-rows.ts'
 import {
   definitionOf,
   denseSearch,
@@ -14,18 +14,18 @@ import {
   textSearch,
   vectorOf,
   where,
-} from '../../../../test/support/collections/hosted-shard.ts'
-import { MemorySpillFile } from '../../../../test/support/collections/memory-spill-file.ts'
-import { sliceRows } from '../../../collections/gather-rows.ts'
-import type { RecordBatch } from '../../../collections/record-batch.ts'
-import { DataType, type Field } from '../../../collections/schema.ts'
-import { finish, type Task } from '../../../collections/task.ts'
-import { encodePosition } from '../../../collections/view/order-position.ts'
-import { type OrderKey, withKeyOrder } from '../../../collections/view/row-order.ts'
-import { Segment } from '../../../collections/view/segment.ts'
-import type { RowChoice, ViewReply, ViewRequest } from '../view-messages.ts'
+} from '../../../test/support/collections/hosted-shard.ts'
+import { MemorySpillFile } from '../../../test/support/collections/memory-spill-file.ts'
+import { sliceRows } from '../../state/tables/gather-rows.ts'
+import type { RecordBatch } from '../../state/tables/record-batch.ts'
+import { DataType, type Field } from '../../state/tables/schema.ts'
+import { finish, type Task } from '../../state/tables/task.ts'
+import { encodePosition } from '../../state/tables/view/order-position.ts'
+import { type OrderKey, withKeyOrder } from '../../state/tables/view/row-order.ts'
+import { Segment } from '../../state/tables/view/segment.ts'
 import { SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
+import type { RowChoice, ViewReply, ViewRequest } from './view-messages.ts'
 
 const SEEDS = Number(process.env['SEEDS'] ?? 2)
 const ROUNDS = 30

@@ -1,6 +1,6 @@
 /** The sizes and index backlog of a view, as plain data that crosses threads. */
-import type { ByteString } from '../../../base/bytes.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
 import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
 
 /** The shards whose status is wanted. Shards that are not loaded are omitted. */

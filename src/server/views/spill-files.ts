@@ -5,10 +5,10 @@
  * and shard-feeds.ts reloads it.
  */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import type { SpillFile, VectorStorage } from '../../../collections/distance/vector-storage.ts'
-import type { ColumnCache } from '../../../collections/view/column-cache.ts'
-import type { Logger } from '../../../env/logger.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { Logger } from '../../env/logger.ts'
+import type { SpillFile, VectorStorage } from '../../state/tables/distance/vector-storage.ts'
+import type { ColumnCache } from '../../state/tables/view/column-cache.ts'
 import { formatSpillFile } from './vector-indexes/index-file-name.ts'
 
 /**

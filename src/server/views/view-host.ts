@@ -8,13 +8,13 @@
 
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
-import type { ByteString } from '../../../base/bytes.ts'
-import { isCorruption } from '../../../base/errors/errors.ts'
-import type { ScanPool } from '../../../collections/distance/parallel-scan.ts'
-import { VectorArena } from '../../../collections/distance/vector-arena.ts'
-import { FilterError } from '../../../collections/filter/filter-error.ts'
-import { decodeStoredBatch } from '../../../collections/record-batch.ts'
-import type { MemoryCheck } from '../../../collections/scalar-index/scalar-index.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { isCorruption } from '../../base/errors/errors.ts'
+import type { ScanPool } from '../../state/tables/distance/parallel-scan.ts'
+import { VectorArena } from '../../state/tables/distance/vector-arena.ts'
+import { FilterError } from '../../state/tables/filter/filter-error.ts'
+import { decodeStoredBatch } from '../../state/tables/record-batch.ts'
+import type { MemoryCheck } from '../../state/tables/scalar-index/scalar-index.ts'
 import {
   cancellable,
   finish,
@@ -22,23 +22,16 @@ import {
   runWhile,
   type Task,
   withinBudget,
-} from '../../../collections/task.ts'
-import { LanguageLibraryError } from '../../../collections/text/language-libraries.ts'
-import { LiveRows } from '../../../collections/view/live-rows.ts'
-import { ReadTrace } from '../../../collections/view/read-plan.ts'
-import { AnswerTooLarge, NeedsMemory } from '../../../collections/view/result-size.ts'
-import { isSampled } from '../../../collections/view/search/search-sampled.ts'
-import { firstLookups, type Proposer } from '../../../collections/view/search/search-segment.ts'
-import type { PinnedChoice } from '../../../collections/view/shard-read.ts'
-import { ShardView } from '../../../collections/view/shard-view.ts'
-import { TextIndexTooLarge } from '../../../collections/view/text-indexer.ts'
-import {
-  DECLINED,
-  SCHEMA_CHANGED,
-  type ShardDefinition,
-  type ViewReply,
-  type ViewRequest,
-} from '../view-messages.ts'
+} from '../../state/tables/task.ts'
+import { LanguageLibraryError } from '../../state/tables/text/language-libraries.ts'
+import { LiveRows } from '../../state/tables/view/live-rows.ts'
+import { ReadTrace } from '../../state/tables/view/read-plan.ts'
+import { AnswerTooLarge, NeedsMemory } from '../../state/tables/view/result-size.ts'
+import { isSampled } from '../../state/tables/view/search/search-sampled.ts'
+import { firstLookups, type Proposer } from '../../state/tables/view/search/search-segment.ts'
+import type { PinnedChoice } from '../../state/tables/view/shard-read.ts'
+import { ShardView } from '../../state/tables/view/shard-view.ts'
+import { TextIndexTooLarge } from '../../state/tables/view/text-indexer.ts'
 import {
   type Asked,
   answer,
@@ -59,6 +52,13 @@ import { lookUpTogether, type PlannedSearch } from './vector-indexes/parallel-lo
 import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
 import { ViewMaintenance } from './view-maintenance.ts'
 import { type Footprint, footprintOf, sumFootprints, type ViewMemory } from './view-memory.ts'
+import {
+  DECLINED,
+  SCHEMA_CHANGED,
+  type ShardDefinition,
+  type ViewReply,
+  type ViewRequest,
+} from './view-messages.ts'
 import { RELOADED, ViewPins } from './view-pins.ts'
 
 /** `prepare` cannot yield, so it leaves a filter that takes more steps to the read itself. */

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { createSimLog } from '../../../../sim/world/logger.ts'
-import { createSimRandom } from '../../../../sim/world/random.ts'
-import { createScheduler } from '../../../../sim/world/scheduler.ts'
-import { makeColumn, makeField, tableOf } from '../../../../test/support/collections/arbitrary-rows.ts'
+import { createSimLog } from '../../../sim/world/logger.ts'
+import { createSimRandom } from '../../../sim/world/random.ts'
+import { createScheduler } from '../../../sim/world/scheduler.ts'
+import { makeColumn, makeField, tableOf } from '../../../test/support/collections/arbitrary-rows.ts'
 import {
   definitionOf,
   denseSearch,
@@ -13,16 +13,16 @@ import {
   textSearch,
   vectorOf,
   where,
-} from '../../../../test/support/collections/hosted-shard.ts'
-import { MemorySpillFile } from '../../../../test/support/collections/memory-spill-file.ts'
-import type { MemoryCheck } from '../../../collections/scalar-index/scalar-index.ts'
-import { DataType } from '../../../collections/schema.ts'
-import { finish, type Task } from '../../../collections/task.ts'
-import { Analyzer } from '../../../collections/text/analyzer.ts'
-import { Segment } from '../../../collections/view/segment.ts'
-import type { ViewReply, ViewRequest } from '../view-messages.ts'
+} from '../../../test/support/collections/hosted-shard.ts'
+import { MemorySpillFile } from '../../../test/support/collections/memory-spill-file.ts'
+import type { MemoryCheck } from '../../state/tables/scalar-index/scalar-index.ts'
+import { DataType } from '../../state/tables/schema.ts'
+import { finish, type Task } from '../../state/tables/task.ts'
+import { Analyzer } from '../../state/tables/text/analyzer.ts'
+import { Segment } from '../../state/tables/view/segment.ts'
 import { SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
+import type { ViewReply, ViewRequest } from './view-messages.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
 const TEXT = makeField(101, 'text', DataType.varChar, {

@@ -2,9 +2,9 @@
  * The background work of a node's views, in short steps (docs/internals/design/collections/view-maintenance.md). Tasks, such as compactions, run
  * one at a time and in order. Between their steps, the views take turns at analyzing their new texts.
  */
-import { Queue } from '../../../base/containers/queue.ts'
-import { finish, type Task } from '../../../collections/task.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
+import { Queue } from '../../base/containers/queue.ts'
+import { finish, type Task } from '../../state/tables/task.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
 
 /** `resolve` is due when `TextIndexer.processedRows` reaches `rows`. */
 type Waiter = { readonly rows: number; readonly resolve: () => void }

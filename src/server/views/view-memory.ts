@@ -4,9 +4,9 @@
  * that the same tables fit the budget on every host.
  */
 
-import type { ShardView } from '../../../collections/view/shard-view.ts'
-import { indexBuildBytes, indexFileBytes } from '../../../env/index-size.ts'
-import type { Graph } from '../view-messages.ts'
+import { indexBuildBytes, indexFileBytes } from '../../env/index-size.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
+import type { Graph } from './view-messages.ts'
 
 /** Per indexed row: its row ID and both mappings of its label in the view, and the offsets or pointers of the open index. */
 const LABEL_BYTES = 48

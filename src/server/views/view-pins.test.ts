@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { VectorArena } from '../../../collections/distance/vector-arena.ts'
-import { finish, type Task } from '../../../collections/task.ts'
-import { Segment } from '../../../collections/view/segment.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
-import type { ViewReply } from '../view-messages.ts'
+import { VectorArena } from '../../state/tables/distance/vector-arena.ts'
+import { finish, type Task } from '../../state/tables/task.ts'
+import { Segment } from '../../state/tables/view/segment.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
+import type { ViewReply } from './view-messages.ts'
 import { ViewPins } from './view-pins.ts'
 
 function* count(): Task<ViewReply> {

@@ -4,11 +4,11 @@
  *
  * Failure model: a pin can lose a view at any time. Later reads of that view get the reason, and never newer rows.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import type { Task } from '../../../collections/task.ts'
-import type { Segment, SegmentSnapshot } from '../../../collections/view/segment.ts'
-import type { ShardView } from '../../../collections/view/shard-view.ts'
-import { snapshotLost, type ViewReply } from '../view-messages.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { Task } from '../../state/tables/task.ts'
+import type { Segment, SegmentSnapshot } from '../../state/tables/view/segment.ts'
+import type { ShardView } from '../../state/tables/view/shard-view.ts'
+import { snapshotLost, type ViewReply } from './view-messages.ts'
 
 /** While memory is short, a capture may keep this much from being freed. */
 const SHORT_BYTES_MAX = 1024 * 1024

@@ -4,7 +4,7 @@
  * A change carries the revision that it was based on, and applies only if that revision is current, so a resent command never
  * applies twice. The request IDs of the latest revisions distinguish a resent command from one that lost a race.
  */
-import { type ByteString, bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
+import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
 import {
   type Done,
   type MachineView,
@@ -12,7 +12,7 @@ import {
   META_PREFIX,
   type Need,
   type Write,
-} from '../base/machine.ts'
+} from '../../base/machine.ts'
 import { applyEdits, requireAtMost, type StoredEdit } from './apply-edits.ts'
 import { type AccessRefusal, AccessRefused } from './edits.ts'
 import {

@@ -1,6 +1,6 @@
-/** The interface that the protocol gateways use to authenticate clients, check permissions and change users. `server/access` implements it. */
-import type { ByteString } from '../base/bytes.ts'
-import type { StorageError } from '../base/errors/errors.ts'
+/** The interface that the protocol gateways use to authenticate clients, check permissions and change users. `server/control/access` implements it. */
+import type { ByteString } from '../../base/bytes.ts'
+import type { StorageError } from '../../base/errors/errors.ts'
 import type { AccessEdit } from './edits.ts'
 import type { AccessState, Grant, PrivilegeGroup } from './model.ts'
 

@@ -1,5 +1,5 @@
 /** Applies edits to the users, roles and privilege groups, and enforces their limits. Runs in the state machine. */
-import { unreachable } from '../base/unreachable.ts'
+import { unreachable } from '../../base/unreachable.ts'
 import { isWellFormed } from './credentials.ts'
 import { AccessRefused, type CommonEdit } from './edits.ts'
 import {

@@ -1,6 +1,6 @@
 /** The changes that a gateway requests of users, roles and privilege groups. */
 import { createHash } from 'node:crypto'
-import type { ByteString } from '../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import type { Credentials, PrivilegeGroup, Role } from './model.ts'
 
 /** Applied in order. `sha256` is `passwordDigest` of a password, which is also what Redis' `#` and `!` rules carry. */

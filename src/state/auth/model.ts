@@ -1,5 +1,5 @@
 /** Users, roles and privilege groups: the one replicated record behind Redis ACL and Milvus RBAC. */
-import type { ByteString } from '../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 
 /** The two built-in users are never stored. They have the admin role, and their password is the node's `password` option. */
 export const DEFAULT_USER = 'default'

@@ -1,7 +1,7 @@
 /** Properties of the replica and leader planners over random clusters. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom, type SimRandom } from '../../sim/world/random.ts'
+import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
 import {
   CONTROL_GROUP,
   type GroupId,
@@ -9,7 +9,7 @@ import {
   makeNodeId,
   makeReplicaId,
   type ReplicaId,
-} from '../base/ids.ts'
+} from '../../base/ids.ts'
 import {
   type BalancePolicy,
   type ClusterView,

@@ -5,7 +5,7 @@
  * group over more zones, and evens out the replica counts. The last two kinds of move never reduce the number of zones that
  * a group spans, and each decreases a bounded quantity, so balancing terminates.
  */
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog, NodeRecord } from './catalog.ts'
 import { pendingChanges } from './pending-changes.ts'
 import { assignedReplicas, type ReplicaMove, retirementsOf } from './replica-moves.ts'

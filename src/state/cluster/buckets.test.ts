@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { FIRST_BUCKET_SLOT, slotOfShard } from '../base/buckets.ts'
-import { makeGroupId } from '../base/ids.ts'
+import { FIRST_BUCKET_SLOT, slotOfShard } from '../../base/buckets.ts'
+import { makeGroupId } from '../../base/ids.ts'
 import {
   type Catalog,
   type Decision,

@@ -3,12 +3,12 @@
  * group, and is small enough to be one record.
  */
 
-import { FIRST_BUCKET_SLOT, isBucketSlot, SLOT_END } from '../base/buckets.ts'
-import type { ByteString } from '../base/bytes.ts'
-import { bytesToUtf8, utf8ToBytes } from '../base/bytes.ts'
-import { type ClockRecord } from '../base/clock-offset.ts'
-import { rememberLast } from '../base/containers/remember-last.ts'
-import { FORMAT_VERSIONS, type VersionRange } from '../base/format-versions.ts'
+import { FIRST_BUCKET_SLOT, isBucketSlot, SLOT_END } from '../../base/buckets.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { type ClockRecord } from '../../base/clock-offset.ts'
+import { rememberLast } from '../../base/containers/remember-last.ts'
+import { FORMAT_VERSIONS, type VersionRange } from '../../base/format-versions.ts'
 import {
   type GroupId,
   isNodeId,
@@ -17,8 +17,8 @@ import {
   type NodeId,
   type ReplicaId,
   SLOT_COUNT,
-} from '../base/ids.ts'
-import type { NodeFence } from '../base/node-fence.ts'
+} from '../../base/ids.ts'
+import type { NodeFence } from '../../base/node-fence.ts'
 
 export type Endpoint = { readonly host: string; readonly port: number }
 

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
-import { ByteWriter } from '../base/byte-writer.ts'
-import { makeGroupId, makeNodeId, makeReplicaId } from '../base/ids.ts'
-import type { Done, MachineView } from '../base/machine.ts'
+import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
+import { ByteWriter } from '../../base/byte-writer.ts'
+import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
+import type { Done, MachineView } from '../../base/machine.ts'
 import { groupOfSlot, type NodeFacts } from './catalog.ts'
 import { type ClusterCommand, type ClusterReply, createClusterMachine } from './cluster-machine.ts'
 

@@ -5,16 +5,16 @@
  * read and written whole, since a cluster changes rarely.
  */
 
-import type { ByteWriter } from '../base/byte-writer.ts'
-import { type ByteString, utf8ToBytes } from '../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
-import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
-import type { GroupId, ReplicaId } from '../base/ids.ts'
-import { readJson } from '../base/json/read-json.ts'
-import { toWideJson } from '../base/json/wide-json.ts'
-import type { Done, Machine, MachineView, Need } from '../base/machine.ts'
-import { META_PARTITION, META_PREFIX } from '../base/machine.ts'
-import { unreachable } from '../base/unreachable.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
+import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { CLUSTER_VERSION_MAX } from '../../base/format-versions.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import { readJson } from '../../base/json/read-json.ts'
+import { toWideJson } from '../../base/json/wide-json.ts'
+import type { Done, Machine, MachineView, Need } from '../../base/machine.ts'
+import { META_PARTITION, META_PREFIX } from '../../base/machine.ts'
+import { unreachable } from '../../base/unreachable.ts'
 import {
   type Catalog,
   type CopyRate,

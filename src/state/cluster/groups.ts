@@ -7,7 +7,7 @@
  * hands over its slots, and is deleted when its leader reports that no request can still be routed to it.
  * Group numbers are never reused.
  */
-import { CONTROL_GROUP, type GroupId, makeGroupId, type ReplicaId } from '../base/ids.ts'
+import { CONTROL_GROUP, type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
 import { allSlotsOf, type Catalog, type Decision, type GroupBootstrap, withGroups } from './catalog.ts'
 import { dropGroups } from './members.ts'
 import { acceptsSlots, emptyLeavingGroups } from './placement.ts'

@@ -9,7 +9,7 @@ import {
   makeReplicaId,
   type ReplicaId,
   SLOT_COUNT,
-} from '../base/ids.ts'
+} from '../../base/ids.ts'
 import {
   type Catalog,
   type Decision,

@@ -2,7 +2,7 @@
  * Keeps the key slots in one group while an application depends on that (docs/internals/design/collections/atomic-commits.md#pinned-key-slots).
  * Even a move of all slots to one group is refused, because they move range by range.
  */
-import { type GroupId, SLOT_COUNT } from '../base/ids.ts'
+import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
 import type { Catalog, Decision } from './catalog.ts'
 
 /** The group that owns all key slots. Null if they are split. */

@@ -5,7 +5,7 @@
  * through other nodes. It returns the last transfer of a chain, which raises no node's leader count above the current
  * maximum.
  */
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { GroupView } from './balance-plan.ts'
 
 export type LeaderTransfer = { readonly group: GroupId; readonly from: ReplicaId; readonly to: ReplicaId }

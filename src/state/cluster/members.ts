@@ -1,7 +1,7 @@
 /** Cluster membership: how nodes join, announce their addresses and leave. */
 
-import { FIRST_RELEASE_VERSIONS } from '../base/format-versions.ts'
-import { CONTROL_GROUP, type GroupId, makeReplicaId, type ReplicaId } from '../base/ids.ts'
+import { FIRST_RELEASE_VERSIONS } from '../../base/format-versions.ts'
+import { CONTROL_GROUP, type GroupId, makeReplicaId, type ReplicaId } from '../../base/ids.ts'
 import {
   type Catalog,
   type Decision,

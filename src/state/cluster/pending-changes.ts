@@ -1,4 +1,4 @@
-import type { ReplicaId } from '../base/ids.ts'
+import type { ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from './catalog.ts'
 import { movesInProgress } from './replica-moves.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { type GroupId, makeGroupId, SLOT_COUNT } from '../base/ids.ts'
+import { type GroupId, makeGroupId, SLOT_COUNT } from '../../base/ids.ts'
 import {
   type Catalog,
   type Decision,

@@ -6,8 +6,8 @@
  * balanced separately, by the same planner.
  */
 import assert from 'node:assert/strict'
-import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot } from '../base/buckets.ts'
-import { type GroupId, SLOT_COUNT } from '../base/ids.ts'
+import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot } from '../../base/buckets.ts'
+import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
 import {
   type Catalog,
   type Decision,

@@ -1,6 +1,6 @@
 /** The catalog's part of a recovery from quorum loss (docs/internals/design/quorum-recovery.md). */
-import type { GroupId, ReplicaId } from '../base/ids.ts'
-import { isFenced, mergeFences, NO_FENCE, type NodeFence } from '../base/node-fence.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import { isFenced, mergeFences, NO_FENCE, type NodeFence } from '../../base/node-fence.ts'
 import type { Catalog, SlotMove } from './catalog.ts'
 import { dropGroups, ID_GAP, without } from './members.ts'
 import { emptyLeavingGroups, reassignSlots } from './placement.ts'

@@ -5,7 +5,7 @@
  * deleted its replica. The group's leader reports when Raft has replaced the source, and the source reports when it has
  * deleted its data. Every command carries the move's number, so a repeat or a late report changes nothing.
  */
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../base/ids.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog, Decision, GroupRecord, Retiring } from './catalog.ts'
 import { controlVoters, dataNodes, withReplicas } from './replicas.ts'
 

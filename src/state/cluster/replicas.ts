@@ -2,7 +2,7 @@
  * Which nodes hold the replicas of each group: placement of new groups and of replacement replicas
  * (docs/internals/design/replica-placement.md). `replica-moves.ts` changes an existing placement.
  */
-import type { GroupId, ReplicaId } from '../base/ids.ts'
+import type { GroupId, ReplicaId } from '../../base/ids.ts'
 import type { Catalog, GroupRecord, NodeRecord } from './catalog.ts'
 
 /** The nodes that are not being removed, oldest first. */

@@ -5,7 +5,7 @@
  * The catalog does not record which disks are slow. The control group places replicas on the nodes that a command lists as
  * reachable, so the proposer leaves the slow nodes out of that list if the resulting placement is better.
  */
-import { CONTROL_GROUP, type ReplicaId } from '../base/ids.ts'
+import { CONTROL_GROUP, type ReplicaId } from '../../base/ids.ts'
 import type { Catalog } from './catalog.ts'
 import { addGroup } from './groups.ts'
 import { removeNode } from './members.ts'

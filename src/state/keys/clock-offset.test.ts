@@ -1,7 +1,7 @@
 /** A clock offset must be invisible to clients: every command that takes or returns a date answers as it does without one. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createKvClient, TEST_START_MS } from '../../test/support/kv-client.ts'
+import { createKvClient, TEST_START_MS } from '../../../test/support/kv-client.ts'
 import type { Reply } from './reply.ts'
 
 const AT = TEST_START_MS + 60_000

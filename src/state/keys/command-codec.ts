@@ -33,13 +33,13 @@
  */
 
 import assert from 'node:assert/strict'
-import { isBucketSlot } from '../base/buckets.ts'
-import { type ByteReader, MalformedBytes } from '../base/byte-reader.ts'
-import type { ByteWriter } from '../base/byte-writer.ts'
-import { type ByteString, utf8ToBytes } from '../base/bytes.ts'
-import { SLOT_COUNT } from '../base/ids.ts'
-import { readJson } from '../base/json/read-json.ts'
-import { SHARD_ID_BYTES } from '../base/shard.ts'
+import { isBucketSlot } from '../../base/buckets.ts'
+import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
+import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
+import { SLOT_COUNT } from '../../base/ids.ts'
+import { readJson } from '../../base/json/read-json.ts'
+import { SHARD_ID_BYTES } from '../../base/shard.ts'
 import type {
   AtomicPart,
   ClientCommand,

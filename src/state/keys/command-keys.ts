@@ -1,6 +1,6 @@
 /** Finds the key arguments of a command, for routing, sessions and COMMAND GETKEYS. */
-import type { ByteString } from '../base/bytes.ts'
-import { SLOT_COUNT } from '../base/ids.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { SLOT_COUNT } from '../../base/ids.ts'
 import type { CommandInfo } from './command-info.ts'
 import { slotOf } from './slot.ts'
 

@@ -2,10 +2,10 @@
  * The limits of one command. Those that follow from the memory limit of a log entry decide results, so their factors and error text
  * are part of the replicated format (docs/internals/formats/entry-payload.md).
  */
-import { redisErrorLine } from '../base/errors/error-edges.ts'
-import { storageError } from '../base/errors/errors.ts'
-import { COMMAND_READ_BYTES_MAX, COMMAND_WRITE_BYTES_MAX } from '../base/machine.ts'
-import { TOO_LARGE } from '../base/memory-lease.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import { COMMAND_READ_BYTES_MAX, COMMAND_WRITE_BYTES_MAX } from '../../base/machine.ts'
+import { TOO_LARGE } from '../../base/memory-lease.ts'
 import { type ErrorReply, error, type Reply } from './reply.ts'
 import { replyBytes } from './reply-size.ts'
 

@@ -1,5 +1,5 @@
 /** One row of the command table: the command's metadata and its executor. */
-import type { ByteString } from '../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import type { CommandInfo } from './command-info.ts'
 import type { Reply } from './reply.ts'
 import type { KvTransaction } from './transaction.ts'

@@ -1,7 +1,7 @@
 /** The commands of the key-value state machine: the payload of a data group's log entries. */
 
-import type { ByteString } from '../base/bytes.ts'
-import type { Done, MachineEvent } from '../base/machine.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { Done, MachineEvent } from '../../base/machine.ts'
 import type { OutboxCommand, OutboxPart } from './outbox/outbox-command.ts'
 import type { Reply } from './reply.ts'
 import type { RecoverGroup } from './slots/recover-group.ts'

@@ -1,8 +1,8 @@
 /** Error replies with the exact texts of Redis, because client libraries match on them. */
-import type { ByteString } from '../base/bytes.ts'
-import { redisErrorLine } from '../base/errors/error-edges.ts'
-import { storageError } from '../base/errors/errors.ts'
-import { COMMAND_READ_BYTES_MAX, COMMAND_WRITE_BYTES_MAX, RECORD_KEY_BYTES_MAX } from '../base/machine.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { redisErrorLine } from '../../base/errors/error-edges.ts'
+import { storageError } from '../../base/errors/errors.ts'
+import { COMMAND_READ_BYTES_MAX, COMMAND_WRITE_BYTES_MAX, RECORD_KEY_BYTES_MAX } from '../../base/machine.ts'
 import { type ErrorReply, error } from './reply.ts'
 
 export const WRONG_TYPE = error('WRONGTYPE Operation against a key holding the wrong kind of value')

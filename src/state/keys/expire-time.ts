@@ -7,9 +7,9 @@
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../base/bytes.ts'
-import { type HasClockOffset, toLogicalMs } from '../base/clock-offset.ts'
-import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { type HasClockOffset, toLogicalMs } from '../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import { invalidExpireTime, NOT_AN_INTEGER } from './errors.ts'
 import { parseInteger, type RedisInteger } from './numbers/integers.ts'
 import type { ErrorReply } from './reply.ts'

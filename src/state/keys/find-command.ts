@@ -1,6 +1,6 @@
 /** Looks up a command's row in a table, or returns the error reply for an unknown command or a wrong arity. */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import { arityFits } from './command-keys.ts'
 import type { KvCommandSpec } from './command-spec.ts'
 import { unknownCommand, wrongArity } from './errors.ts'

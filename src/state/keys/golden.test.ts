@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict'
 import { readdirSync, readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { createKvClient, parseWords, showReply } from '../../test/support/kv-client.ts'
+import { createKvClient, parseWords, showReply } from '../../../test/support/kv-client.ts'
 import { kvCommands } from './command-table.ts'
 
-const FOLDER = new URL('../../sim/regressions/kv/', import.meta.url)
+const FOLDER = new URL('../../../sim/regressions/kv/', import.meta.url)
 const scripts = readdirSync(FOLDER).filter((name) => name.endsWith('.txt'))
 
 type Step = { readonly line: number; readonly command: string; readonly reply: string }
@@ -48,7 +48,7 @@ for (const name of scripts) {
 
 test('the recorded scripts cover every Redis command in the command table', () => {
   const used = new Set(scripts.flatMap(readScript).map((step) => wordsOf(step)[0]))
-  // Scripting commands are excluded because they need a leader; server/scripts/script-scenarios.test.ts covers them.
+  // Scripting commands are excluded because they need a leader; server/gateway/scripts/script-scenarios.test.ts covers them.
   const names = [...kvCommands].flatMap(([name, { info }]) => (info.docs.group === 'scripting' ? [] : [name]))
   const missing = names.filter((name) => !used.has(name) && !name.startsWith('holdfast.'))
   assert.deepEqual(missing, [])

@@ -1,5 +1,5 @@
 /** The state of a key's record during one execution of a command (transaction.ts). */
-import type { ByteString } from '../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import {
   countedExpiryOfStored,
   EXPIRY_COUNTED,

@@ -1,6 +1,6 @@
 /** Computes where a key is stored, and caches the result for the keys of scripts. */
-import type { ByteString } from '../base/bytes.ts'
-import type { Context } from '../base/machine.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { Context } from '../../base/machine.ts'
 import { keyRecordKey } from './record-keys.ts'
 import { hashKey, slotOf } from './slot.ts'
 

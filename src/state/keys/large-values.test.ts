@@ -1,7 +1,7 @@
 /** The read limit gives the same results whether records are cached or fetched incrementally. */
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
+import { createKvClient, type KvClient } from '../../../test/support/kv-client.ts'
 import { MEMORY_LIMIT_EXCEEDED } from './command-limits.ts'
 import { TOO_MUCH_READ } from './errors.ts'
 import type { Reply } from './reply.ts'

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createKvClient, type KvClient } from '../../test/support/kv-client.ts'
+import { createKvClient, type KvClient } from '../../../test/support/kv-client.ts'
 import { readDump } from './dump/dump-reader.ts'
 import { KV_MACHINE_VERSION } from './machine.ts'
 import { isError, type Reply } from './reply.ts'

@@ -6,9 +6,9 @@
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
-import { CLUSTER_VERSION_MAX } from '../base/format-versions.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { CLUSTER_VERSION_MAX } from '../../base/format-versions.ts'
 import {
   COMMAND_READ_BYTES_MAX,
   type Context,
@@ -21,8 +21,8 @@ import {
   type Steps,
   type Walk,
   type Write,
-} from '../base/machine.ts'
-import type { ShardExecutor } from '../base/shard.ts'
+} from '../../base/machine.ts'
+import type { ShardExecutor } from '../../base/shard.ts'
 import type { AtomicCommand, ClientCommand, KvCommand, TransactionCommand } from './command.ts'
 import { decodeCommand, encodeCommand } from './command-codec.ts'
 import { commandSlot } from './command-keys.ts'

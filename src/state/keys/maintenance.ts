@@ -5,8 +5,8 @@
  * the leader knows whether to call again.
  */
 import assert from 'node:assert/strict'
-import type { KeyRange } from '../base/machine.ts'
-import { unreachable } from '../base/unreachable.ts'
+import type { KeyRange } from '../../base/machine.ts'
+import { unreachable } from '../../base/unreachable.ts'
 import type { MaintenanceCommand } from './command.ts'
 import { expiryOf } from './key-entry.ts'
 import { readBatch } from './read-batch.ts'

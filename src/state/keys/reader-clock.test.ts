@@ -1,7 +1,7 @@
 /** Tests reads that report a duration while no log entry advances logical time. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createKvClient, showReply, TEST_START_MS } from '../../test/support/kv-client.ts'
+import { createKvClient, showReply, TEST_START_MS } from '../../../test/support/kv-client.ts'
 
 function createQuietClient() {
   const client = createKvClient()

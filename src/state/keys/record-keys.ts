@@ -5,11 +5,11 @@
  */
 
 import assert from 'node:assert/strict'
-import { FIRST_BUCKET_SLOT, SLOT_END, slotOfShard } from '../base/buckets.ts'
-import type { ByteString } from '../base/bytes.ts'
-import { SLOT_COUNT } from '../base/ids.ts'
-import { type KeyRange, META_PARTITION, META_PREFIX } from '../base/machine.ts'
-import { SHARD_ID_BYTES } from '../base/shard.ts'
+import { FIRST_BUCKET_SLOT, SLOT_END, slotOfShard } from '../../base/buckets.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { SLOT_COUNT } from '../../base/ids.ts'
+import { type KeyRange, META_PARTITION, META_PREFIX } from '../../base/machine.ts'
+import { SHARD_ID_BYTES } from '../../base/shard.ts'
 import { DATABASE_COUNT } from './keyspace/databases.ts'
 import type { Lane } from './outbox/outbox-command.ts'
 import { SCRIPT_SLOT } from './script/script-names.ts'

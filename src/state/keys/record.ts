@@ -6,7 +6,7 @@
  * corruption that the checksums missed, or data of a newer version.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 import { readU32, readU64, u32Bytes, u64Bytes } from './record-keys.ts'
 
 export const ValueType = { string: 1, hash: 2, list: 3, set: 4, sortedSet: 5, stream: 6, queue: 7 } as const

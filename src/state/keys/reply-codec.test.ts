@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { ByteReader, MalformedBytes } from '../base/byte-reader.ts'
-import { ByteWriter } from '../base/byte-writer.ts'
+import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
+import { ByteWriter } from '../../base/byte-writer.ts'
 import { NIL_ARRAY, OK, type Reply } from './reply.ts'
 import { decodeReply, encodeReply } from './reply-codec.ts'
 

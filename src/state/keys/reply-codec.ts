@@ -13,9 +13,9 @@
  *
  * counts and lengths are varints. Nesting is limited, so hostile bytes can't exhaust the stack.
  */
-import { type ByteReader, MalformedBytes } from '../base/byte-reader.ts'
-import type { ByteWriter } from '../base/byte-writer.ts'
-import { unreachable } from '../base/unreachable.ts'
+import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
+import type { ByteWriter } from '../../base/byte-writer.ts'
+import { unreachable } from '../../base/unreachable.ts'
 import { EMPTY_ARRAY, error, NIL_ARRAY, OK, type Reply, status } from './reply.ts'
 
 const DEPTH_MAX = 32

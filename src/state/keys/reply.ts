@@ -5,7 +5,7 @@
  * bulk string, a number (safe integer) an integer, null the nil reply, a readonly array an array. Everything
  * else is an object with a `kind`.
  */
-import type { ByteString } from '../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 
 export type Reply =
   | ByteString

@@ -4,11 +4,11 @@
  */
 
 import assert from 'node:assert/strict'
-import { slotOfShard } from '../base/buckets.ts'
-import type { ByteString } from '../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
-import { type KeyValue, META_PARTITION } from '../base/machine.ts'
-import type { ShardExecutor, ShardRecords } from '../base/shard.ts'
+import { slotOfShard } from '../../base/buckets.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { type KeyValue, META_PARTITION } from '../../base/machine.ts'
+import type { ShardExecutor, ShardRecords } from '../../base/shard.ts'
 import type { ShardCommand, ShardStep } from './command.ts'
 import { shardPrefix } from './record-keys.ts'
 import type { Reply } from './reply.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { SLOT_COUNT } from '../base/ids.ts'
+import { SLOT_COUNT } from '../../base/ids.ts'
 import { hashKey, slotOf } from './slot.ts'
 
 test('slots are those of Redis Cluster', () => {

@@ -2,9 +2,9 @@
  * The slot of a key, and its position within the slot. `hashKey` may never change: it is part of every record key on disk and
  * of SCAN's cursors.
  */
-import type { ByteString } from '../base/bytes.ts'
+import type { ByteString } from '../../base/bytes.ts'
 
-export { slotOf } from '../base/key-slot.ts'
+export { slotOf } from '../../base/key-slot.ts'
 
 /** 32 well-mixed bits of the whole key, so that the keys of a slot (or of one tag) spread evenly. */
 export function hashKey(key: ByteString): number {

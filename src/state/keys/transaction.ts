@@ -8,8 +8,8 @@
  * a replaced or deleted aggregate leaves a garbage record, and every change of a key assigns it a new revision.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
 import type {
   Done,
   Found,
@@ -21,14 +21,14 @@ import type {
   RangePart,
   Walk,
   Write,
-} from '../base/machine.ts'
+} from '../../base/machine.ts'
 import {
   COMMAND_WRITE_BYTES_MAX,
   distinctRanges,
   META_PARTITION,
   META_PREFIX,
   RECORD_KEY_BYTES_MAX,
-} from '../base/machine.ts'
+} from '../../base/machine.ts'
 import { type KvLimits, MEMORY_LIMIT_EXCEEDED, MemoryMeter } from './command-limits.ts'
 import { KEY_TOO_LONG, TOO_MUCH_READ, TOO_MUCH_WRITTEN } from './errors.ts'
 import { expiryOf, type KeyEntry, makeKeyEntry, trailerFlagsOf } from './key-entry.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type KeyRange, type KeyValue, partOf, type RangePart } from '../base/machine.ts'
+import { type KeyRange, type KeyValue, partOf, type RangePart } from '../../base/machine.ts'
 import { KV_MACHINE_VERSION } from './machine.ts'
 import { KvTransaction } from './transaction.ts'
 import { PAGES_MAX, readAll } from './whole-range.ts'

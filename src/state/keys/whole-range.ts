@@ -8,9 +8,9 @@
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../base/feature-versions.ts'
-import type { Found, KeyRange, KeyValue, WalkSource } from '../base/machine.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { Found, KeyRange, KeyValue, WalkSource } from '../../base/machine.ts'
 import { error, type Reply } from './reply.ts'
 import type { KvTransaction, KvWalk } from './transaction.ts'
 

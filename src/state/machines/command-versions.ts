@@ -1,15 +1,15 @@
 /**
  * The cluster version that each replicated command needs. A node serves only from `CLUSTER_VERSION_MIN`, so only a newer command
  * needs a row. A row is a function where only some forms of a command need the newer version. Redis commands declare
- * `minimumVersion` in their own table (kv/command-spec.ts).
+ * `minimumVersion` in their own table (state/keys/command-spec.ts).
  */
 
 import type { ByteString } from '../../base/bytes.ts'
 import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { ClientCommand, KvCommand } from '../../kv/command.ts'
-import { kvCommands } from '../../kv/command-table.ts'
-import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
-import type { ControlCommand } from '../control/control-machine.ts'
+import type { ClientCommand, KvCommand } from '../keys/command.ts'
+import { kvCommands } from '../keys/command-table.ts'
+import { withoutSlots } from '../keys/slots/out-of-scope.ts'
+import type { ControlCommand } from './control-machine.ts'
 
 type Row<Command> = number | ((command: Command) => number)
 type Table<Command extends { readonly kind: string }> = {

@@ -4,37 +4,28 @@
  * wait for a cache miss.
  */
 
+import { FIRST_BUCKET_SLOT } from '../../base/buckets.ts'
+import { toWallMs } from '../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { Context, Done, Machine, MachineView, Need } from '../../base/machine.ts'
 import {
   type AccessCommand,
   type AccessReply,
   executeAccessCommand,
   isAccessCommand,
   mapGrants,
-} from '../../auth/access-machine.ts'
-import { AccessRefused } from '../../auth/edits.ts'
-import { FIRST_BUCKET_SLOT } from '../../base/buckets.ts'
-import { toWallMs } from '../../base/clock-offset.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { Context, Done, Machine, MachineView, Need } from '../../base/machine.ts'
-import {
-  type ClusterCommand,
-  type ClusterReply,
-  createClusterMachine,
-} from '../../cluster/cluster-machine.ts'
-import { exceededSize } from '../../collections/catalog/catalog-limits.ts'
-import { type CollectionsChange, type Refusal, refuse } from '../../collections/catalog/change.ts'
-import { changeCollections, notFound } from '../../collections/catalog/change-collections.ts'
-import { lookUpChange } from '../../collections/catalog/change-receipts.ts'
-import { type Collections, collectionNamed } from '../../collections/catalog/collections.ts'
-import { withFormerNames } from '../../collections/catalog/former-names.ts'
-import {
-  answer,
-  type CatalogQuery,
-  type CatalogReply,
-  readCatalog,
-} from '../../collections/catalog/read-catalog.ts'
-import { type ReadPositions, withRowMarks } from '../../collections/catalog/row-marks.ts'
-import { readWorkingSet, referencesOf, writeWorkingSet } from '../../collections/catalog/working-set.ts'
+} from '../auth/access-machine.ts'
+import { AccessRefused } from '../auth/edits.ts'
+import { type ClusterCommand, type ClusterReply, createClusterMachine } from '../cluster/cluster-machine.ts'
+import { exceededSize } from '../tables/catalog/catalog-limits.ts'
+import { type CollectionsChange, type Refusal, refuse } from '../tables/catalog/change.ts'
+import { changeCollections, notFound } from '../tables/catalog/change-collections.ts'
+import { lookUpChange } from '../tables/catalog/change-receipts.ts'
+import { type Collections, collectionNamed } from '../tables/catalog/collections.ts'
+import { withFormerNames } from '../tables/catalog/former-names.ts'
+import { answer, type CatalogQuery, type CatalogReply, readCatalog } from '../tables/catalog/read-catalog.ts'
+import { type ReadPositions, withRowMarks } from '../tables/catalog/row-marks.ts'
+import { readWorkingSet, referencesOf, writeWorkingSet } from '../tables/catalog/working-set.ts'
 import {
   executeHistoryCommand,
   type HistoryCommand,

@@ -3,18 +3,18 @@
  * The machine for keys executes every command, and passes the commands for a table's shard to `executeShardStep`.
  */
 
-import type { ByteString } from '../base/bytes.ts'
-import type { FilteredKeys, Machine } from '../base/machine.ts'
-import { executeShardStep, isMetadataRead, makesShardGrow } from '../collections/shard/execute-shard.ts'
-import { epochPrefixOf } from '../collections/shard/request-receipts.ts'
-import type { KvCommand } from '../kv/command.ts'
-import { kvCommands } from '../kv/command-table.ts'
-import { keyCounterOf } from '../kv/keyspace/key-counts.ts'
-import { createKvMachine } from '../kv/machine.ts'
-import { carriedCommands } from '../kv/outbox/outbox-command.ts'
-import { databasePrefixOf, shardPrefixLengthOf } from '../kv/record-keys.ts'
-import type { Reply } from '../kv/reply.ts'
-import { dataCommandVersion } from './upgrade/command-versions.ts'
+import type { ByteString } from '../../base/bytes.ts'
+import type { FilteredKeys, Machine } from '../../base/machine.ts'
+import type { KvCommand } from '../keys/command.ts'
+import { kvCommands } from '../keys/command-table.ts'
+import { keyCounterOf } from '../keys/keyspace/key-counts.ts'
+import { createKvMachine } from '../keys/machine.ts'
+import { carriedCommands } from '../keys/outbox/outbox-command.ts'
+import { databasePrefixOf, shardPrefixLengthOf } from '../keys/record-keys.ts'
+import type { Reply } from '../keys/reply.ts'
+import { executeShardStep, isMetadataRead, makesShardGrow } from '../tables/shard/execute-shard.ts'
+import { epochPrefixOf } from '../tables/shard/request-receipts.ts'
+import { dataCommandVersion } from './command-versions.ts'
 
 /** Each database has a filter of its keys, and each shard has one for each epoch of its receipts. */
 const FILTERED_KEYS: FilteredKeys = {

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ControlState } from '../../../test/support/control-state.ts'
-import { ACCESS_KEY, decodeAccess } from '../../auth/access-machine.ts'
-import { ACCESS_LIMITS, type AccessState, findNamed } from '../../auth/model.ts'
+import { ACCESS_KEY, decodeAccess } from '../auth/access-machine.ts'
+import { ACCESS_LIMITS, type AccessState, findNamed } from '../auth/model.ts'
 import type { ControlReply } from './control-machine.ts'
 
 /** Names are `database.collection`. */

@@ -2,14 +2,14 @@
  * Keeps grants with their objects: the entry that drops or renames a collection, an alias or a database also rewrites the
  * grants that name it (docs/internals/design/access-control.md). Pure.
  */
-import type { GrantMapping } from '../../auth/access-machine.ts'
-import type { CollectionsChange } from '../../collections/catalog/change.ts'
+import type { GrantMapping } from '../auth/access-machine.ts'
+import type { CollectionsChange } from '../tables/catalog/change.ts'
 import {
   type Collections,
   collectionNamed,
   collectionWithId,
   databaseNamed,
-} from '../../collections/catalog/collections.ts'
+} from '../tables/catalog/collections.ts'
 
 /**
  * Returns how the change rewrites grants, or null if it frees no name. A grant on an unused name is kept, and applies to the

@@ -5,20 +5,21 @@
  * The lost entries may have allocated IDs that data groups and gateways already use, so a new table could inherit the rows of a
  * lost one. A gateway may also have cached a lost version of a record, and replaces it only with a higher version.
  */
-import { skipAccessRevisions } from '../../auth/access-machine.ts'
+
 import type { ByteString } from '../../base/bytes.ts'
 import { type Done, type MachineView, META_PARTITION, type Need } from '../../base/machine.ts'
-import { ID_GAP } from '../../cluster/members.ts'
+import { skipAccessRevisions } from '../auth/access-machine.ts'
+import { ID_GAP } from '../cluster/members.ts'
 import {
   COLLECTIONS_KEY,
   decodeHead,
   encodeHead,
   encodeSingleRecord,
-} from '../../collections/catalog/catalog-records.ts'
-import type { CatalogHeader } from '../../collections/catalog/collections.ts'
-import type { CatalogReply } from '../../collections/catalog/read-catalog.ts'
-import { readHead } from '../../collections/catalog/working-set.ts'
-import { decodeSnapshotState, encodeSnapshotState } from '../../collections/snapshot/snapshot-state.ts'
+} from '../tables/catalog/catalog-records.ts'
+import type { CatalogHeader } from '../tables/catalog/collections.ts'
+import type { CatalogReply } from '../tables/catalog/read-catalog.ts'
+import { readHead } from '../tables/catalog/working-set.ts'
+import { decodeSnapshotState, encodeSnapshotState } from '../tables/snapshot/snapshot-state.ts'
 import { SNAPSHOTS_KEY } from './snapshot-machine.ts'
 
 export type SkipIds = { readonly kind: 'skipIds' }

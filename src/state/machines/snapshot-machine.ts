@@ -1,4 +1,4 @@
-/** The part of the control group's state machine that keeps snapshots and restore jobs (collections/snapshot). */
+/** The part of the control group's state machine that keeps snapshots and restore jobs (state/tables/snapshot). */
 
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { toWallMs } from '../../base/clock-offset.ts'
@@ -13,22 +13,18 @@ import {
   type Need,
   type Write,
 } from '../../base/machine.ts'
-import type { Refusal } from '../../collections/catalog/change.ts'
-import type { Collection } from '../../collections/catalog/collections.ts'
-import {
-  type CatalogReference,
-  readWorkingSet,
-  writeWorkingSet,
-} from '../../collections/catalog/working-set.ts'
-import { changeReplacement } from '../../collections/snapshot/change-replacements.ts'
-import { changeSnapshots, markDropped, markRebuilt } from '../../collections/snapshot/change-snapshots.ts'
-import type { ChangeContext, SnapshotChange } from '../../collections/snapshot/snapshot-change.ts'
+import type { Refusal } from '../tables/catalog/change.ts'
+import type { Collection } from '../tables/catalog/collections.ts'
+import { type CatalogReference, readWorkingSet, writeWorkingSet } from '../tables/catalog/working-set.ts'
+import { changeReplacement } from '../tables/snapshot/change-replacements.ts'
+import { changeSnapshots, markDropped, markRebuilt } from '../tables/snapshot/change-snapshots.ts'
+import type { ChangeContext, SnapshotChange } from '../tables/snapshot/snapshot-change.ts'
 import {
   type CollectionDescriptor,
   type CollectionSnapshotState,
   decodeSnapshotState,
   encodeSnapshotState,
-} from '../../collections/snapshot/snapshot-state.ts'
+} from '../tables/snapshot/snapshot-state.ts'
 
 export const SNAPSHOTS_KEY: ByteString = `${META_PREFIX}snapshots`
 

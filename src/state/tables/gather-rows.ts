@@ -1,6 +1,6 @@
 /** Copies selected rows of a column into a new column. Used to build results and to split writes. */
 import { Buffer } from 'node:buffer'
-import { type ArrayType, pooledArray } from '../base/pooled-array.ts'
+import { type ArrayType, pooledArray } from '../../base/pooled-array.ts'
 import { type Column, hasValue, type Rows, type Validity } from './column.ts'
 
 /** `rows` lists the row numbers in output order, and may contain duplicates. */

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { MalformedBytes } from '../base/byte-reader.ts'
-import { type ByteString, bufferToBytes } from '../base/bytes.ts'
+import { MalformedBytes } from '../../base/byte-reader.ts'
+import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
 import type { Rows } from './column.ts'
 import { sliceRows } from './gather-rows.ts'
 import type { HybridTime } from './hybrid-time.ts'

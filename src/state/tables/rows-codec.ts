@@ -6,7 +6,7 @@
  * it.
  */
 import assert from 'node:assert/strict'
-import { MalformedBytes } from '../base/byte-reader.ts'
+import { MalformedBytes } from '../../base/byte-reader.ts'
 import type { Column, NumberValues, Rows } from './column.ts'
 
 const ROWS_HEADER_BYTES = 8

@@ -3,7 +3,7 @@
  * program that passes it on one node passes it on every cluster.
  */
 
-import { type StorageError, storageError } from '../base/errors/errors.ts'
+import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { Collection } from './catalog/collections.ts'
 import { BUCKET_JOURNAL, bucketOf, type ShardValues, shardKeyOf } from './sharding.ts'
 import { showValue } from './values/bad-value.ts'

@@ -3,7 +3,7 @@
  * primary key is a hidden string that combines the ID and the shard key. Neither that encoding nor the hash may ever change.
  */
 
-import { BUCKET_COUNT } from '../base/buckets.ts'
+import { BUCKET_COUNT } from '../../base/buckets.ts'
 import {
   DataType,
   type Field,

@@ -8,8 +8,8 @@ import {
   type Value,
   valuesOf,
 } from '../../../test/support/collections/arbitrary-rows.ts'
-import type { Rows } from '../../collections/column.ts'
-import { DataType } from '../../collections/schema.ts'
+import type { Rows } from '../../state/tables/column.ts'
+import { DataType } from '../../state/tables/schema.ts'
 import { createArrowEncoder } from './arrow-file.ts'
 
 test('rows of all types are read back unchanged by the Arrow library', () => {

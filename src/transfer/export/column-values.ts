@@ -1,9 +1,9 @@
 /** The values of a column as JavaScript values. JSON and sparse vectors are JSON text; every other vector is a list of numbers. */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type Column, hasValue, type Rows } from '../../collections/column.ts'
-import { DataType, type Field } from '../../collections/schema.ts'
-import { float16Value } from '../../collections/values/vector-values.ts'
+import { type Column, hasValue, type Rows } from '../../state/tables/column.ts'
+import { DataType, type Field } from '../../state/tables/schema.ts'
+import { float16Value } from '../../state/tables/values/vector-values.ts'
 
 export type Value = boolean | number | bigint | string | readonly Value[] | null
 

@@ -3,8 +3,8 @@
  * same value.
  */
 import { Buffer } from 'node:buffer'
-import { DataType, type Field, type Schema } from '../../collections/schema.ts'
-import { formatTimestamp } from '../../collections/values/timestamps.ts'
+import { DataType, type Field, type Schema } from '../../state/tables/schema.ts'
+import { formatTimestamp } from '../../state/tables/values/timestamps.ts'
 import { columnValues, doubleText, floatText, type Value } from './column-values.ts'
 import type { CsvOptions, RowEncoder } from './row-encoder.ts'
 

@@ -9,10 +9,10 @@ import { readFile, rm, writeFile } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { storageError } from '../../base/errors/errors.ts'
+import type { CommandContext } from '../../cli-support/command-context.ts'
 import { rename } from '../../env-node/files/busy-files.ts'
 import { syncFolder } from '../../env-node/files/sync-folder.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
-import type { CommandContext } from '../command-context.ts'
 import type { Definition, Position } from './source.ts'
 
 const FORMAT = 1

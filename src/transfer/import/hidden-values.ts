@@ -3,9 +3,9 @@
  * the collection omits them.
  */
 
-import { joinObject, splitObject } from '../../collections/json-object.ts'
-import { DYNAMIC_FIELD_NAME } from '../../collections/schema.ts'
 import type { FieldDataMessage } from '../../milvus/messages.ts'
+import { joinObject, splitObject } from '../../state/tables/json-object.ts'
+import { DYNAMIC_FIELD_NAME } from '../../state/tables/schema.ts'
 import type { Batch, Target } from './source.ts'
 
 const EMPTY_OBJECT_BYTES = 2

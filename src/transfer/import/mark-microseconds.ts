@@ -5,8 +5,8 @@
  */
 import { Buffer } from 'node:buffer'
 import { StorageError } from '../../base/errors/errors.ts'
-import { DataType, hasMicroseconds, MICROSECONDS_HINT } from '../../collections/schema.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
+import { DataType, hasMicroseconds, MICROSECONDS_HINT } from '../../state/tables/schema.ts'
 import type { Batch, Target } from './source.ts'
 import type { Destination } from './write-batches.ts'
 

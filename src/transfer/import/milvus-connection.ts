@@ -7,12 +7,12 @@ import { Buffer } from 'node:buffer'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { StorageError } from '../../base/errors/errors.ts'
+import { milvusTokenOf, type NodeTarget } from '../../cli-support/ask-node.ts'
+import { connectGrpc, type GrpcClient } from '../../cli-support/grpc-client.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
-import { inLibraryTerms, LIBRARY_WORDING_HEADER } from '../../collections/request/library-wording.ts'
 import type { Address } from '../../env/network.ts'
 import type { Status } from '../../milvus/status.ts'
-import { milvusTokenOf, type NodeTarget } from '../ask-node.ts'
-import { connectGrpc, type GrpcClient } from '../grpc-client.ts'
+import { inLibraryTerms, LIBRARY_WORDING_HEADER } from '../../state/tables/request/library-wording.ts'
 
 const SERVICES = {
   milvus: { file: 'milvus.proto', name: 'milvus.proto.milvus.MilvusService' },

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeField } from '../../../test/support/collections/arbitrary-rows.ts'
-import { DataType } from '../../collections/schema.ts'
 import { ColumnBuilder } from '../../milvus/json/column-builder.ts'
 import { rowsFromMessages } from '../../milvus/json/row-objects.ts'
+import { DataType } from '../../state/tables/schema.ts'
 import { splitPage } from './milvus-source.ts'
 
 test('a page that exceeds its limit is split, and null values stay in the correct rows', () => {

@@ -5,10 +5,10 @@
  * Failure model: adding a reference again has no effect, so a resumed import repeats the step.
  */
 import { showText } from '../../base/display/show-bytes.ts'
-import type { DeclaredReference } from '../../collections/catalog/references.ts'
+import type { Reporter } from '../../cli-support/progress-bar.ts'
 import type { KeyValue } from '../../milvus/messages.ts'
 import { DECLARED_HEADER, REFERENCES_PROPERTY } from '../../milvus/sharded-tables.ts'
-import type { Reporter } from '../progress-bar.ts'
+import type { DeclaredReference } from '../../state/tables/catalog/references.ts'
 import { isTemporary, isUnimplemented, type MilvusConnection, MilvusRefusal } from './milvus-connection.ts'
 import type { Definition } from './source.ts'
 import { hasCollection } from './staging.ts'

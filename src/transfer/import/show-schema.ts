@@ -1,9 +1,9 @@
 /** Prints the fields of a collection, one per line. */
 
-import { type Field, isVector } from '../../collections/schema.ts'
-import { typeName } from '../../collections/type-names.ts'
-import { fromMilvusField } from '../../collections/values/bytes-fields.ts'
 import { decodeSchema } from '../../milvus/schema-codec.ts'
+import { type Field, isVector } from '../../state/tables/schema.ts'
+import { typeName } from '../../state/tables/type-names.ts'
+import { fromMilvusField } from '../../state/tables/values/bytes-fields.ts'
 import type { Definition } from './source.ts'
 
 export function showSchema({ schema }: Definition, name: string): string[] {

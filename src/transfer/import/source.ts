@@ -1,8 +1,8 @@
 /** The interface of an import source: files, a collection of a Milvus server, or a table of a SQL database. */
 import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import type { SchemaHistory } from '../../collections/catalog/collections.ts'
-import type { DeclaredReference } from '../../collections/catalog/references.ts'
 import type { CollectionSchemaMessage, FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
+import type { SchemaHistory } from '../../state/tables/catalog/collections.ts'
+import type { DeclaredReference } from '../../state/tables/catalog/references.ts'
 
 export const BATCH_BYTES = 2 * 1024 * 1024
 export const BATCH_ROWS_MAX = 10_000

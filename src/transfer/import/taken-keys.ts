@@ -5,11 +5,11 @@
  * Failure model: another client can take a key after the search. The node then refuses the write of that row.
  */
 import { Buffer } from 'node:buffer'
-import { type Field, fieldNamed } from '../../collections/schema.ts'
-import { showValue } from '../../collections/values/bad-value.ts'
 import { rowsFromMessages } from '../../milvus/json/row-objects.ts'
 import type { FieldDataMessage, TemplateValueMessage } from '../../milvus/messages.ts'
 import { packLongs } from '../../milvus/packed.ts'
+import { type Field, fieldNamed } from '../../state/tables/schema.ts'
+import { showValue } from '../../state/tables/values/bad-value.ts'
 import type { MilvusConnection } from './milvus-connection.ts'
 import { type Batch, invalidInput } from './source.ts'
 

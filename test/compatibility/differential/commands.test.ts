@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { after, before, describe, test } from 'node:test'
-import { kvCommands } from '../../../src/kv/command-table.ts'
+import { kvCommands } from '../../../src/state/keys/command-table.ts'
 import { compareEndpoints } from './compare-endpoints.ts'
 import { startMachineEndpoint } from './machine-endpoint.ts'
 import { GENERATORS } from './random-commands.ts'

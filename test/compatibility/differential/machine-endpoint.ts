@@ -4,15 +4,15 @@
  */
 import { type AddressInfo, createServer, type Socket } from 'node:net'
 import type { Done, NeedTime } from '../../../src/base/machine.ts'
-import type { KvCommand } from '../../../src/kv/command.ts'
-import { createKvMachine } from '../../../src/kv/machine.ts'
-import type { Reply } from '../../../src/kv/reply.ts'
 import {
   clientCommandOf,
   type ParsedCommand,
   type ParsedTransaction,
 } from '../../../src/redis/data-request.ts'
 import { REDIS_COMMANDS } from '../../../src/redis/redis-commands.ts'
+import type { KvCommand } from '../../../src/state/keys/command.ts'
+import { createKvMachine } from '../../../src/state/keys/machine.ts'
+import type { Reply } from '../../../src/state/keys/reply.ts'
 import { createMachineHost } from '../../support/machine-host.ts'
 import type { RunningServer } from './redis-server.ts'
 import { connectStubbed, createStubServer } from './stub-connection.ts'

@@ -9,7 +9,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { createConnection } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { takeFreePorts } from '../../../src/cli/demo/free-ports.ts'
+import { takeFreePorts } from '../../../src/drills/demo/free-ports.ts'
 
 export type Endpoint = { readonly host: string; readonly port: number }
 export type RunningServer = { readonly endpoint: Endpoint; stop(): Promise<void> }

@@ -1,6 +1,6 @@
 /** Scripting calls whose replies must equal those of Redis 7.2, in order. Each case starts from an empty server. */
 import { createHash } from 'node:crypto'
-import { crc64 } from '../../../src/kv/dump/crc64.ts'
+import { crc64 } from '../../../src/state/keys/dump/crc64.ts'
 import type { Call } from './random-commands.ts'
 
 const sha = (source: string): string => createHash('sha1').update(source).digest('hex')

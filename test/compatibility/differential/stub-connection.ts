@@ -7,8 +7,6 @@ import { Buffer } from 'node:buffer'
 import { createMemoryAccess } from '../../../sim/access/memory-access.ts'
 import type { ByteString } from '../../../src/base/bytes.ts'
 import { OperationLatencies } from '../../../src/base/operation-latencies.ts'
-import { matchesGlob } from '../../../src/kv/keyspace/glob.ts'
-import { NIL_ARRAY, type Reply } from '../../../src/kv/reply.ts'
 import { AclLog } from '../../../src/redis/acl/acl-log.ts'
 import { mayReadKey } from '../../../src/redis/acl/authorization.ts'
 import { isEmptyReply } from '../../../src/redis/blocking-request.ts'
@@ -24,6 +22,8 @@ import { createRedisSession, type RedisSession } from '../../../src/redis/redis-
 import { createRedisCounters, type ServerFacts } from '../../../src/redis/server-facts.ts'
 import { Subscriptions } from '../../../src/redis/subscriptions.ts'
 import { TrackingTable } from '../../../src/redis/tracking/tracking-table.ts'
+import { matchesGlob } from '../../../src/state/keys/keyspace/glob.ts'
+import { NIL_ARRAY, type Reply } from '../../../src/state/keys/reply.ts'
 
 export type StubServer = ServerFacts & {
   readonly open: Map<number, RedisSession>

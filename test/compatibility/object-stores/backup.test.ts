@@ -9,7 +9,7 @@ import { CreateBucketCommand, S3Client } from '@aws-sdk/client-s3'
 import { BlobServiceClient, StorageSharedKeyCredential } from '@azure/storage-blob'
 import { BackupWorkload } from '../../../sim/backup/backup-workload.ts'
 import { StorageError } from '../../../src/base/errors/errors.ts'
-import { removeGarbage } from '../../../src/storage/backup/backup-objects.ts'
+import { removeGarbage } from '../../../src/server/backup/format/backup-objects.ts'
 import { openForTest } from './open-for-test.ts'
 import { findServer, NO_SERVERS } from './servers.ts'
 

@@ -5,7 +5,7 @@
  */
 import { connect } from 'node:net'
 import { test } from 'node:test'
-import { TcpRelay } from '../../../src/cli/drill/tcp-relay.ts'
+import { TcpRelay } from '../../../src/drills/tcp-relay.ts'
 import { startHaproxy } from '../../faults/failover/haproxy-process.ts'
 import { startCluster } from '../../faults/nemesis/real-cluster.ts'
 import { readEndpointsJson } from '../../integration/holdfast-process.ts'

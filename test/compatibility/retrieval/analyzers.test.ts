@@ -1,10 +1,10 @@
 /** Compares tokens with those of the reference Jieba and Snowball. TEXTS=N sets the number of generated texts per language. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { analyzerOf, type Token } from '../../../src/collections/text/analyzer.ts'
-import { LANGUAGES } from '../../../src/collections/text/analyzer-names.ts'
-import { setLanguageLoaders } from '../../../src/collections/text/language-libraries.ts'
 import { LANGUAGE_PACKAGES } from '../../../src/runtime/language-packages.ts'
+import { analyzerOf, type Token } from '../../../src/state/tables/text/analyzer.ts'
+import { LANGUAGES } from '../../../src/state/tables/text/analyzer-names.ts'
+import { setLanguageLoaders } from '../../../src/state/tables/text/language-libraries.ts'
 import { CHINESE_SAMPLES, recombine, SAMPLES } from '../../support/collections/language-samples.ts'
 import { runPython } from './python.ts'
 

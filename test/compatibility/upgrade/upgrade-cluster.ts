@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { takeFreePorts } from '../../../src/cli/demo/free-ports.ts'
+import { takeFreePorts } from '../../../src/drills/demo/free-ports.ts'
 import type { NodeStatus } from '../../../src/server/monitoring/node-status.ts'
 import { entryPointOf, type PreviousRelease } from '../../../tools/previous-release.ts'
 import {

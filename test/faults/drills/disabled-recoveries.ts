@@ -3,7 +3,7 @@
  * of the drill that DISABLED_RECOVERY names.
  */
 import { type Edit, edit } from '../../../sim/mutants/mutant.ts'
-import type { FaultDrillName } from '../../../src/cli/drill/drill-plan.ts'
+import type { FaultDrillName } from '../../../src/drills/drill-plan.ts'
 import { editOnLoad } from '../../support/edit-on-load.ts'
 
 /** `failure` matches the reason that the drill must give. */
@@ -66,7 +66,7 @@ export const DISABLED_RECOVERIES: Readonly<Record<FaultDrillName, DisabledRecove
   'dead-node': {
     edits: [
       edit(
-        'src/cluster/replicas.ts',
+        'src/state/cluster/replicas.ts',
         '  let next = catalog\n  for (const record',
         '  let next = catalog\n  if (catalog.nodes.length > 3) return next\n  for (const record',
       ),

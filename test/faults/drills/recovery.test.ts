@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import type { RecoveryDrillResult } from '../../../src/cli/drill/run-recovery-drills.ts'
+import type { RecoveryDrillResult } from '../../../src/drills/run-recovery-drills.ts'
 import { runHoldfast, startHoldfast, temporaryDirectory } from '../../integration/holdfast-process.ts'
 
 const DATA_BYTES = 30e6

@@ -6,8 +6,6 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
-import { takeFreePorts } from '../../../src/cli/demo/free-ports.ts'
-import { TcpRelay } from '../../../src/cli/drill/tcp-relay.ts'
 import {
   connectMilvus,
   connectRedis,
@@ -16,6 +14,8 @@ import {
 } from '../../../src/client/index.ts'
 import { MilvusHost } from '../../../src/client/milvus-host.ts'
 import { RedisHost } from '../../../src/client/redis-host.ts'
+import { takeFreePorts } from '../../../src/drills/demo/free-ports.ts'
+import { TcpRelay } from '../../../src/drills/tcp-relay.ts'
 import { PROJECT_ROOT } from '../../../tools/source-files.ts'
 import { readEndpointsJson, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { startMilvusNode, succeeded } from '../../integration/milvus-client.ts'

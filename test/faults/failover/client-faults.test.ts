@@ -1,8 +1,8 @@
 /** `holdfast/client` on three real nodes, one of which is killed, frozen or slow. */
 import assert from 'node:assert/strict'
 import { after, before, type TestContext, test } from 'node:test'
-import { TcpRelay } from '../../../src/cli/drill/tcp-relay.ts'
 import { connectMilvus, connectRedis, type HostState } from '../../../src/client/index.ts'
+import { TcpRelay } from '../../../src/drills/tcp-relay.ts'
 import { milvusAddress } from '../../integration/milvus-client.ts'
 import type { NodeProcess } from '../nemesis/node-process.ts'
 import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'

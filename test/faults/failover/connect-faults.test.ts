@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, before, type TestContext, test } from 'node:test'
 import { setTimeout as delay } from 'node:timers/promises'
-import { TcpRelay } from '../../../src/cli/drill/tcp-relay.ts'
+import { TcpRelay } from '../../../src/drills/tcp-relay.ts'
 import { connect, type Database } from '../../../src/index.ts'
 import type { NodeProcess } from '../nemesis/node-process.ts'
 import { type RealCluster, startCluster } from '../nemesis/real-cluster.ts'

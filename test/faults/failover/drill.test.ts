@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'
 import { type TestContext, test } from 'node:test'
-import { hasPassed, type StandbyResult } from '../../../src/cli/drill/drill-report.ts'
+import { hasPassed, type StandbyResult } from '../../../src/drills/drill-report.ts'
 import { runHoldfast, startHoldfast, temporaryDirectory } from '../../integration/holdfast-process.ts'
 
 const DRILL = ['drill', 'failover', '--keys=100', '--vectors=100']

@@ -2,10 +2,10 @@
 import { Buffer } from 'node:buffer'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import type { ByteString } from '../../../src/base/bytes.ts'
-import { crc64 } from '../../../src/kv/dump/crc64.ts'
-import { RDB_VERSION, RdbType } from '../../../src/kv/dump/dump-writer.ts'
-import { littleEndianBytes, writeListpack } from '../../../src/kv/dump/listpack.ts'
-import { u32Bytes, u64Bytes } from '../../../src/kv/record-keys.ts'
+import { crc64 } from '../../../src/state/keys/dump/crc64.ts'
+import { RDB_VERSION, RdbType } from '../../../src/state/keys/dump/dump-writer.ts'
+import { littleEndianBytes, writeListpack } from '../../../src/state/keys/dump/listpack.ts'
+import { u32Bytes, u64Bytes } from '../../../src/state/keys/record-keys.ts'
 import { type Mutator, NO_MUTATION, randomBytes, several } from './mutator.ts'
 
 type Item = ByteString | bigint

@@ -1,17 +1,17 @@
 /** Fuzzes Milvus filter expressions: the compiler throws only `FilterError`, and every compiled filter can be evaluated. */
 import assert from 'node:assert/strict'
 import type { SimRandom } from '../../../sim/world/random.ts'
-import { evaluateFilter } from '../../../src/collections/filter/evaluate-filter.ts'
-import { FilterError } from '../../../src/collections/filter/filter-error.ts'
-import { compileFilter, type FilterTemplates } from '../../../src/collections/filter/parse-filter.ts'
+import { evaluateFilter } from '../../../src/state/tables/filter/evaluate-filter.ts'
+import { FilterError } from '../../../src/state/tables/filter/filter-error.ts'
+import { compileFilter, type FilterTemplates } from '../../../src/state/tables/filter/parse-filter.ts'
 import {
   SEED_TEMPLATE,
   type TemplateValue,
   TIME_ZONE_TEMPLATE,
-} from '../../../src/collections/filter/syntax/parse-syntax.ts'
-import { DataType, type Field, type Schema } from '../../../src/collections/schema.ts'
-import { type IndexedRows, InvertedIndex } from '../../../src/collections/text/inverted-index.ts'
-import { SegmentColumn } from '../../../src/collections/view/segment-column.ts'
+} from '../../../src/state/tables/filter/syntax/parse-syntax.ts'
+import { DataType, type Field, type Schema } from '../../../src/state/tables/schema.ts'
+import { type IndexedRows, InvertedIndex } from '../../../src/state/tables/text/inverted-index.ts'
+import { SegmentColumn } from '../../../src/state/tables/view/segment-column.ts'
 import { ALL_FIELDS, makeColumn, makeField, type Value } from '../../support/collections/arbitrary-rows.ts'
 import { type Format, unlessRejected } from './fuzzer.ts'
 import { several } from './mutator.ts'

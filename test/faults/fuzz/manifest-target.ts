@@ -11,16 +11,15 @@ import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import { StorageError } from '../../../src/base/errors/errors.ts'
 import { FORMAT_VERSIONS } from '../../../src/base/format-versions.ts'
-import type { ExportManifest } from '../../../src/cli/export/manifest.ts'
-import { listFiles } from '../../../src/cli/import/files/list-files.ts'
-import type { Collection } from '../../../src/collections/catalog/collections.ts'
-import { metricOf, searchKindOf } from '../../../src/collections/catalog/index-types.ts'
-import { expiryFieldOf, lifeSecondsOf } from '../../../src/collections/catalog/row-life.ts'
-import { isDenseVector, isVector, primaryKeyOf, vectorBytes } from '../../../src/collections/schema.ts'
-import { InvertedIndex } from '../../../src/collections/text/inverted-index.ts'
-import { SegmentColumn } from '../../../src/collections/view/segment-column.ts'
 import { encodeSchema } from '../../../src/milvus/schema-codec.ts'
-import { refuseNewerBackup } from '../../../src/server/backup/saved-state.ts'
+import {
+  checkKey,
+  decodeManifest,
+  encodeManifest,
+  type Manifest,
+} from '../../../src/server/backup/format/manifest.ts'
+import { refuseNewerBackup } from '../../../src/server/backup/format/saved-state.ts'
+import { frameManifest } from '../../../src/server/backup/objects/manifest-frame.ts'
 import {
   checkSnapshotKey,
   encodeSnapshotManifest,
@@ -28,14 +27,15 @@ import {
   readSnapshotManifest,
   runsOf,
   type StoredManifest,
-} from '../../../src/server/collections/snapshots/snapshot-manifest.ts'
-import {
-  checkKey,
-  decodeManifest,
-  encodeManifest,
-  type Manifest,
-} from '../../../src/storage/backup/manifest.ts'
-import { frameManifest } from '../../../src/storage/objects/manifest-frame.ts'
+} from '../../../src/server/backup/snapshots/snapshot-manifest.ts'
+import type { Collection } from '../../../src/state/tables/catalog/collections.ts'
+import { metricOf, searchKindOf } from '../../../src/state/tables/catalog/index-types.ts'
+import { expiryFieldOf, lifeSecondsOf } from '../../../src/state/tables/catalog/row-life.ts'
+import { isDenseVector, isVector, primaryKeyOf, vectorBytes } from '../../../src/state/tables/schema.ts'
+import { InvertedIndex } from '../../../src/state/tables/text/inverted-index.ts'
+import { SegmentColumn } from '../../../src/state/tables/view/segment-column.ts'
+import type { ExportManifest } from '../../../src/transfer/export/manifest.ts'
+import { listFiles } from '../../../src/transfer/import/files/list-files.ts'
 import { makeColumn } from '../../support/collections/arbitrary-rows.ts'
 import { type Format, unlessRejected } from './fuzzer.ts'
 import { BACKUP_NAME, backupManifest, COLLECTION, snapshotManifest } from './manifest-corpus.ts'

@@ -8,10 +8,6 @@ import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../src/base
 import { StorageError, storageError } from '../../../src/base/errors/errors.ts'
 import { makeReplicaId } from '../../../src/base/ids.ts'
 import { makeTerm } from '../../../src/base/log-entry.ts'
-import { type KvCommand } from '../../../src/kv/command.ts'
-import { decodeCommand, encodeCommand } from '../../../src/kv/command-codec.ts'
-import { type Reply } from '../../../src/kv/reply.ts'
-import { decodeReply, encodeReply } from '../../../src/kv/reply-codec.ts'
 import { decodeMessage, encodeMessage } from '../../../src/raft/message-codec.ts'
 import { decodePayload, type EntryPayload, encodePayload } from '../../../src/replica/log/entry-payload.ts'
 import * as snapshot from '../../../src/replica/snapshot/snapshot-codec.ts'
@@ -24,18 +20,17 @@ import {
   HELLO_BYTES_MAX,
   makeFrame,
 } from '../../../src/replica/transport/frame.ts'
-import {
-  readReply,
-  readRequest,
-  writeReply,
-  writeRequest,
-} from '../../../src/server/collections/view-codec.ts'
 import { type Answers, readAnswers, writeAnswers } from '../../../src/server/routing/forward-codec.ts'
 import {
   type ProposalAnswer,
   readProposalAnswer,
   writeProposalAnswer,
 } from '../../../src/server/routing/proposal-codec.ts'
+import { readReply, readRequest, writeReply, writeRequest } from '../../../src/server/views/view-codec.ts'
+import { type KvCommand } from '../../../src/state/keys/command.ts'
+import { decodeCommand, encodeCommand } from '../../../src/state/keys/command-codec.ts'
+import { type Reply } from '../../../src/state/keys/reply.ts'
+import { decodeReply, encodeReply } from '../../../src/state/keys/reply-codec.ts'
 import { valuesOf } from '../../support/collections/arbitrary-rows.ts'
 import { type Format, unlessRejected } from './fuzzer.ts'
 import { randomBytes, randomChunks, several } from './mutator.ts'

@@ -12,7 +12,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
-import type { FinishedBackup } from '../../../src/server/backup/backup-status.ts'
+import type { FinishedBackup } from '../../../src/server/backup/service/backup-status.ts'
 import { connectResp } from '../nemesis/resp-connection.ts'
 import { LimitedCluster, MIB } from './limited-cluster.ts'
 

@@ -1,9 +1,9 @@
 /** The data and the calls of calls.ts. Each call takes a size, and checks its result if it gets one. */
 import assert from 'node:assert/strict'
-import type { MilvusConnection } from '../../../src/cli/import/milvus-connection.ts'
-import { DataType } from '../../../src/collections/schema.ts'
 import type { Database } from '../../../src/index.ts'
 import { packLongs } from '../../../src/milvus/packed.ts'
+import { DataType } from '../../../src/state/tables/schema.ts'
+import type { MilvusConnection } from '../../../src/transfer/import/milvus-connection.ts'
 import { MIB } from './limited-cluster.ts'
 
 export type Caller = {

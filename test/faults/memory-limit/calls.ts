@@ -14,7 +14,7 @@ import { cpSync, existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs, promisify } from 'node:util'
-import { MilvusConnection } from '../../../src/cli/import/milvus-connection.ts'
+import { MilvusConnection } from '../../../src/transfer/import/milvus-connection.ts'
 import { readEndpointsJson } from '../../integration/holdfast-process.ts'
 import { MAIN } from '../../support/cli-main.ts'
 import {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { MilvusConnection } from '../../../src/cli/import/milvus-connection.ts'
+import { MilvusConnection } from '../../../src/transfer/import/milvus-connection.ts'
 import { readEndpointsJson, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { CAN_LIMIT_MEMORY } from '../../support/memory-cgroup.ts'
 import { LimitedCluster, MIB } from './limited-cluster.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import type { RestoreDrillReport } from '../../../src/cli/drill/restore-report.ts'
+import type { RestoreDrillReport } from '../../../src/drills/restore-report.ts'
 import { open } from '../../../src/index.ts'
 import { runHoldfast, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { CAN_LIMIT_MEMORY, createMemoryCgroup } from '../../support/memory-cgroup.ts'

@@ -5,7 +5,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { takeFreePorts } from '../../../src/cli/demo/free-ports.ts'
+import { takeFreePorts } from '../../../src/drills/demo/free-ports.ts'
 import { type Endpoint, NodeProcess } from './node-process.ts'
 
 export type ClusterOptions = {

@@ -5,8 +5,8 @@ import { globSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { zstdDecompressSync } from 'node:zlib'
-import { indexFilesOf, type Manifest } from '../../../src/storage/backup/manifest.ts'
-import type { StoredFile } from '../../../src/storage/objects/stored-file.ts'
+import { indexFilesOf, type Manifest } from '../../../src/server/backup/format/manifest.ts'
+import type { StoredFile } from '../../../src/server/backup/objects/stored-file.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
 import { checkNotes, createNotes, indexContents, indexPaths, until, withNode } from '../indexed-notes.ts'
 

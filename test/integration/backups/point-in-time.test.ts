@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect, open } from '../../../src/index.ts'
-import { timeOfName } from '../../../src/storage/backup/backup-name.ts'
+import { timeOfName } from '../../../src/server/backup/format/backup-name.ts'
 import { withClients, withRedis } from '../../compatibility/fixtures/clients.ts'
 import { untilArchived } from '../../support/until-archived.ts'
 import {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { chownSync, globSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import type { Manifest } from '../../../src/storage/backup/manifest.ts'
+import type { Manifest } from '../../../src/server/backup/format/manifest.ts'
 import { readEndpointsJson, runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
 import { until, withNode } from '../indexed-notes.ts'
 

@@ -5,7 +5,7 @@ import { globSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { CLUSTER_VERSION_MAX } from '../../../src/base/format-versions.ts'
-import { HOLD_FILE } from '../../../src/server/upgrade/version-hold.ts'
+import { HOLD_FILE } from '../../../src/server/control/upgrade/version-hold.ts'
 import { withClients, withDatabase, withRedis } from '../../compatibility/fixtures/clients.ts'
 import { environmentOf, FIXTURES } from '../../compatibility/fixtures/contents.ts'
 import {

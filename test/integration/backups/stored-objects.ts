@@ -6,8 +6,8 @@ import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
 import { createDirectoryStore } from '../../../src/env-node/object-store/directory-store.ts'
-import { listBackups } from '../../../src/storage/backup/backup-objects.ts'
-import { byCluster } from '../../../src/storage/backup/retention.ts'
+import { listBackups } from '../../../src/server/backup/format/backup-objects.ts'
+import { byCluster } from '../../../src/server/backup/format/retention-rules.ts'
 import { type SpawnOptions, temporaryDirectory } from '../holdfast-process.ts'
 
 /** The modification time of every file and directory, and the hash of every file. */

@@ -10,7 +10,7 @@ import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { runProgram } from '../../../src/cli/program.ts'
 import { open } from '../../../src/index.ts'
-import { CollectionSnapshotReconciler } from '../../../src/server/collections/snapshots/snapshot-reconciler.ts'
+import { CollectionSnapshotReconciler } from '../../../src/server/backup/snapshots/snapshot-reconciler.ts'
 import { runCli } from '../cli-node.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
 

@@ -4,8 +4,8 @@ import { readdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
-import { askNode } from '../../../src/cli/ask-node.ts'
 import { runProgram } from '../../../src/cli/program.ts'
+import { askNode } from '../../../src/cli-support/ask-node.ts'
 import {
   ANY_PORTS,
   type HoldfastProcess,

@@ -4,8 +4,8 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { mock, test } from 'node:test'
-import { MilvusConnection } from '../../../src/cli/import/milvus-connection.ts'
 import { type Collection, increment } from '../../../src/index.ts'
+import { MilvusConnection } from '../../../src/transfer/import/milvus-connection.ts'
 import { type CliNode, type CliResult, startCliNode } from '../cli-node.ts'
 
 const USERS = { schema: { name: 'string', bio: 'string?' } } as const

@@ -5,9 +5,9 @@ import { readdirSync, readFileSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
-import { findLocalNodes } from '../../../src/cli/target/local-nodes.ts'
+import { findLocalNodes } from '../../../src/cli-support/target/local-nodes.ts'
 import { type LogEntry, open } from '../../../src/index.ts'
-import { isSpillFile } from '../../../src/server/collections/view-host/vector-indexes/index-file-name.ts'
+import { isSpillFile } from '../../../src/server/views/vector-indexes/index-file-name.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
 
 for (const shared of [false, true])

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { askStatus } from '../../../src/cli/status/fetch-status.ts'
+import { askStatus } from '../../../src/cli-support/fetch-status.ts'
 import { connectResp } from '../../faults/nemesis/resp-connection.ts'
 import { count } from '../counting-clients.ts'
 import {

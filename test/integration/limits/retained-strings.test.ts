@@ -6,11 +6,11 @@ import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { OperationLatencies } from '../../../src/base/operation-latencies.ts'
 import { createNodeClock } from '../../../src/env-node/node-clock.ts'
-import { OK } from '../../../src/kv/reply.ts'
 import { CommandStatistics } from '../../../src/redis/monitoring/command-statistics.ts'
 import { REDIS_COMMANDS } from '../../../src/redis/redis-commands.ts'
 import { RecentLog } from '../../../src/runtime/diagnostics/recent-log.ts'
-import { AuditLog } from '../../../src/server/access/audit-log.ts'
+import { AuditLog } from '../../../src/server/control/access/audit-log.ts'
+import { OK } from '../../../src/state/keys/reply.ts'
 import { recordingLogger } from '../../support/replica-helpers.ts'
 
 const REQUEST_BYTES = 900_000

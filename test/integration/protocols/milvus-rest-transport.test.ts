@@ -8,11 +8,8 @@ import { createMemoryAccess } from '../../../sim/access/memory-access.ts'
 import { createSimLog } from '../../../sim/world/logger.ts'
 import { createScheduler } from '../../../sim/world/scheduler.ts'
 import { listenMilvus } from '../../../src/runtime/listen-milvus.ts'
-import {
-  createMilvusService,
-  type MilvusService,
-} from '../../../src/server/collections/milvus/milvus-service.ts'
-import { createCallDispatcher } from '../../../src/server/collections/service/call-dispatcher.ts'
+import { createMilvusService, type MilvusService } from '../../../src/server/gateway/milvus/milvus-service.ts'
+import { createCallDispatcher } from '../../../src/server/tables/service/call-dispatcher.ts'
 
 const host = '127.0.0.1'
 const logger = createSimLog(createScheduler()).logger('node')

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { parseExactJson, stringifyExactJson } from '../../../src/collections/values/exact-json.ts'
+import { parseExactJson, stringifyExactJson } from '../../../src/state/tables/values/exact-json.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
 import { startMilvusNode } from '../milvus-client.ts'
 

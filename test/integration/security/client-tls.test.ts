@@ -11,7 +11,7 @@ import { type ConnectionOptions, connect as connectTls, createSecureContext } fr
 import { fileURLToPath } from 'node:url'
 import { type ClientConfig, MilvusClient } from '@zilliz/milvus2-sdk-node'
 import { Redis } from 'ioredis'
-import { connectGrpc } from '../../../src/cli/grpc-client.ts'
+import { connectGrpc } from '../../../src/cli-support/grpc-client.ts'
 import { connectMilvus, connectRedis, type TlsOptions } from '../../../src/client/index.ts'
 import { open } from '../../../src/index.ts'
 import {

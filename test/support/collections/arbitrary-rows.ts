@@ -1,9 +1,9 @@
 /** Generates random rows of any schema and extracts their values, for property tests of code that stores or transfers rows. */
 import { Buffer } from 'node:buffer'
 import fc from 'fast-check'
-import { setBits } from '../../../src/collections/bitmap.ts'
-import { type Column, hasValue, kindOf, makeNumbers, type Rows } from '../../../src/collections/column.ts'
-import { DataType, type Field, isDenseVector, vectorBytes } from '../../../src/collections/schema.ts'
+import { setBits } from '../../../src/state/tables/bitmap.ts'
+import { type Column, hasValue, kindOf, makeNumbers, type Rows } from '../../../src/state/tables/column.ts'
+import { DataType, type Field, isDenseVector, vectorBytes } from '../../../src/state/tables/schema.ts'
 
 const PLAIN: Omit<Field, 'id' | 'name' | 'type'> = {
   description: '',

@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import type { Scenario } from '../../../sim/cluster/scenario.ts'
-import { DataType } from '../../../src/collections/schema.ts'
 import { packLongs, packNumbers, unpackLongs } from '../../../src/milvus/packed.ts'
-import type { RunningNode } from '../../../src/server/node-options.ts'
+import type { RunningNode } from '../../../src/server/node/node-options.ts'
+import { DataType } from '../../../src/state/tables/schema.ts'
 
 type Answer = Readonly<Record<string, unknown>>
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { storageError } from '../../../src/base/errors/errors.ts'
 import type { IndexBase, IndexShape, NearestIndex, VectorBatch } from '../../../src/env/nearest-index.ts'
-import type { IndexFolder } from '../../../src/server/collections/view-host/vector-indexes/index-folder.ts'
+import type { IndexFolder } from '../../../src/server/views/vector-indexes/index-folder.ts'
 
 export type Stored = { readonly labels: readonly number[] } & Pick<
   NearestIndex,

@@ -1,20 +1,20 @@
 /** One shard in a `ViewHost`, written and read with plain values. */
 import { Buffer } from 'node:buffer'
 import { parseIndex } from '../../../src/api/operations/schema/scalar-indexes.ts'
-import type { CompoundIndex } from '../../../src/collections/catalog/compound-indexes.ts'
-import { scalarIndexesOf } from '../../../src/collections/catalog/scalar-indexes.ts'
-import type { Rows } from '../../../src/collections/column.ts'
-import { hybridTime } from '../../../src/collections/hybrid-time.ts'
-import { encodeRecordBatch, extractBatch, type RecordBatch } from '../../../src/collections/record-batch.ts'
-import { dynamicFieldOf, type Field, fieldNamed, type Schema } from '../../../src/collections/schema.ts'
-import { u64Bytes } from '../../../src/collections/shard/shard-records.ts'
-import { ViewHost } from '../../../src/server/collections/view-host/view-host.ts'
+import { ViewHost } from '../../../src/server/views/view-host.ts'
 import type {
   RowChoice,
   ShardDefinition,
   ViewReply,
   ViewRequest,
-} from '../../../src/server/collections/view-messages.ts'
+} from '../../../src/server/views/view-messages.ts'
+import type { CompoundIndex } from '../../../src/state/tables/catalog/compound-indexes.ts'
+import { scalarIndexesOf } from '../../../src/state/tables/catalog/scalar-indexes.ts'
+import type { Rows } from '../../../src/state/tables/column.ts'
+import { hybridTime } from '../../../src/state/tables/hybrid-time.ts'
+import { encodeRecordBatch, extractBatch, type RecordBatch } from '../../../src/state/tables/record-batch.ts'
+import { dynamicFieldOf, type Field, fieldNamed, type Schema } from '../../../src/state/tables/schema.ts'
+import { u64Bytes } from '../../../src/state/tables/shard/shard-records.ts'
 import { makeColumn, type Value } from './arbitrary-rows.ts'
 
 export const SHARD = 'shard'

@@ -1,6 +1,6 @@
 /** Sample texts for the analyzers, written by a model for these tests. */
 import { createSimRandom } from '../../../sim/world/random.ts'
-import type { Language } from '../../../src/collections/text/analyzer-names.ts'
+import type { Language } from '../../../src/state/tables/text/analyzer-names.ts'
 
 export const SAMPLES: Readonly<Record<Language | 'english', string>> = {
   arabic: 'يقرأ الطلاب الكتب الجديدة في المكتبات، وكَتَبَ المعلمون ملاحظاتهم عن الدروس والامتحانات.',

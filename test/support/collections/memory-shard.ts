@@ -3,9 +3,9 @@ import assert from 'node:assert/strict'
 import type { ByteString } from '../../../src/base/bytes.ts'
 import type { KeyValue, Write } from '../../../src/base/machine.ts'
 import type { ShardRecords } from '../../../src/base/shard.ts'
-import { executeShardStep, parseHeadReply, ShardStep } from '../../../src/collections/shard/execute-shard.ts'
-import type { SequencedRecord } from '../../../src/collections/shard/merge-run.ts'
-import { sequenceOfBatch } from '../../../src/collections/shard/shard-records.ts'
+import { executeShardStep, parseHeadReply, ShardStep } from '../../../src/state/tables/shard/execute-shard.ts'
+import type { SequencedRecord } from '../../../src/state/tables/shard/merge-run.ts'
+import { sequenceOfBatch } from '../../../src/state/tables/shard/shard-records.ts'
 
 export class MemoryShard {
   readonly records = new Map<ByteString, ByteString>()

@@ -1,5 +1,5 @@
 /** A spill file in memory, with injected faults. */
-import type { SpillFile } from '../../../src/collections/distance/vector-storage.ts'
+import type { SpillFile } from '../../../src/state/tables/distance/vector-storage.ts'
 
 /**
  * The fault to inject. `error`: the call throws; a write first stores half of its bytes. `flip`: a read returns data with a

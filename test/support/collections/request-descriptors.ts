@@ -5,7 +5,7 @@
 import { fileURLToPath } from 'node:url'
 import { loadSync } from '@grpc/proto-loader'
 import { FIELD_TREATMENTS } from '../../../src/milvus/request-fields.ts'
-import { METHODS } from '../../../src/server/collections/milvus/method-table.ts'
+import { METHODS } from '../../../src/server/gateway/milvus/method-table.ts'
 
 /** The fields of each message, by its unqualified name. */
 export type Messages = Readonly<

@@ -2,14 +2,14 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { type FileOptions, openFiles } from '../../../src/cli/import/files/file-source.ts'
-import { showSchema } from '../../../src/cli/import/show-schema.ts'
-import type { Rows } from '../../../src/collections/column.ts'
-import { typeName } from '../../../src/collections/type-names.ts'
 import { writableFields } from '../../../src/milvus/json/column-builder.ts'
 import { rowsFromMessages } from '../../../src/milvus/json/row-objects.ts'
 import { decodeRows } from '../../../src/milvus/rows-decoder.ts'
 import { encodeRows } from '../../../src/milvus/rows-encoder.ts'
+import type { Rows } from '../../../src/state/tables/column.ts'
+import { typeName } from '../../../src/state/tables/type-names.ts'
+import { type FileOptions, openFiles } from '../../../src/transfer/import/files/file-source.ts'
+import { showSchema } from '../../../src/transfer/import/show-schema.ts'
 
 export type Imported = {
   /** Such as `id:Int64 tags:Array`. */

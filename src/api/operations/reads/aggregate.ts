@@ -1,19 +1,21 @@
 /** `aggregate()`: validates its options, and merges and orders the groups of a collection's shards. */
 
 import assert from 'node:assert/strict'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { checkTimeZone, timeZoneOf } from '../../../collections/request/property-values.ts'
-import { type Filter, withTimeZone } from '../../../collections/request/read-plans.ts'
+import { type Call } from '../../../server/tables/service/call.ts'
+import { askAll, choiceOf, requireLoaded } from '../../../server/tables/service/read-rows.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { checkTimeZone, timeZoneOf } from '../../../state/tables/request/property-values.ts'
+import { type Filter, withTimeZone } from '../../../state/tables/request/read-plans.ts'
 import {
   DataType,
   FIELDS_MAX,
   isComparable,
   type ScalarValue,
   type Schema,
-} from '../../../collections/schema.ts'
-import { DATE_UNITS, periodStart } from '../../../collections/values/date-periods.ts'
-import { narrow } from '../../../collections/values/exact-json.ts'
-import { formatTimestamp } from '../../../collections/values/timestamps.ts'
+} from '../../../state/tables/schema.ts'
+import { DATE_UNITS, periodStart } from '../../../state/tables/values/date-periods.ts'
+import { narrow } from '../../../state/tables/values/exact-json.ts'
+import { formatTimestamp } from '../../../state/tables/values/timestamps.ts'
 import {
   type AggregateGroup,
   type Aggregation,
@@ -22,9 +24,7 @@ import {
   GroupTable,
   type Measure,
   type Subtotal,
-} from '../../../collections/view/group-table.ts'
-import { type Call } from '../../../server/collections/service/call.ts'
-import { askAll, choiceOf, requireLoaded } from '../../../server/collections/service/read-rows.ts'
+} from '../../../state/tables/view/group-table.ts'
 import type { Aggregate, AggregateOptions, DatePeriod } from '../../aggregate-types.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
 import type { Row } from '../../value-types.ts'

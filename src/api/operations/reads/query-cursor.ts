@@ -7,11 +7,11 @@
 import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
 import { isString, listOf } from '../../../base/json/json-shape.ts'
-import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
-import type { Rows } from '../../../collections/column.ts'
-import { type Field, namesOf, primaryKeyOf } from '../../../collections/schema.ts'
-import { encodePosition, isOrderValueOf } from '../../../collections/view/order-position.ts'
-import { type OrderKey, withKeyOrder } from '../../../collections/view/row-order.ts'
+import { type Collection, fieldWithId } from '../../../state/tables/catalog/collections.ts'
+import type { Rows } from '../../../state/tables/column.ts'
+import { type Field, namesOf, primaryKeyOf } from '../../../state/tables/schema.ts'
+import { encodePosition, isOrderValueOf } from '../../../state/tables/view/order-position.ts'
+import { type OrderKey, withKeyOrder } from '../../../state/tables/view/row-order.ts'
 import { invalidArgument } from '../../arguments.ts'
 
 const HASH_CHARS = 6

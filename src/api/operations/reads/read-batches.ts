@@ -4,8 +4,8 @@
  * read with the code of its own operation, under the limits of brief-reads.ts.
  */
 
-import type { BriefRead } from '../../../server/collections/service/brief-reads.ts'
-import type { BriefResult } from '../../../server/collections/service/call-dispatcher.ts'
+import type { BriefRead } from '../../../server/tables/service/brief-reads.ts'
+import type { BriefResult } from '../../../server/tables/service/call-dispatcher.ts'
 import { BATCHED_OPERATIONS, BATCHED_READS_MAX, invalidArgument } from '../../arguments.ts'
 import { previewOperations } from '../previews.ts'
 import { rowOperations } from '../row-operations.ts'

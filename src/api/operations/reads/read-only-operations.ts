@@ -2,27 +2,27 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
-import { primaryKeyOf, type ScalarValue } from '../../../collections/schema.ts'
-import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
-import { crossShardError } from '../../../collections/shard-rule.ts'
-import { bucketOf, type ShardValues } from '../../../collections/sharding.ts'
-import { cellsIn } from '../../../collections/values/cells.ts'
 import { randomHex } from '../../../env/random.ts'
-import { fingerprintOf } from '../../../server/collections/read-snapshots.ts'
+import { fingerprintOf } from '../../../server/tables/read-snapshots.ts'
 import {
   type Call,
   databaseOf,
   describedCollection,
   readSignal,
-} from '../../../server/collections/service/call.ts'
-import { requireLoaded } from '../../../server/collections/service/read-rows.ts'
+} from '../../../server/tables/service/call.ts'
+import { requireLoaded } from '../../../server/tables/service/read-rows.ts'
 import {
   SNAPSHOT_LOST,
   type SnapshotUse,
   type ViewReply,
   type ViewRequest,
-} from '../../../server/collections/view-messages.ts'
+} from '../../../server/views/view-messages.ts'
+import { type Collection, collectionWithId } from '../../../state/tables/catalog/collections.ts'
+import { primaryKeyOf, type ScalarValue } from '../../../state/tables/schema.ts'
+import { parseShardId, shardId } from '../../../state/tables/shard/shard-records.ts'
+import { crossShardError } from '../../../state/tables/shard-rule.ts'
+import { bucketOf, type ShardValues } from '../../../state/tables/sharding.ts'
+import { cellsIn } from '../../../state/tables/values/cells.ts'
 import { invalidArgument } from '../../arguments.ts'
 import type { OperationContext } from '../context.ts'
 import { type RowOperations, rowOperations } from '../row-operations.ts'

@@ -1,19 +1,19 @@
 /** Validates the options that select rows and fields. Errors name the options as the application wrote them. */
 
 import { isDate } from 'node:util/types'
+import type { RowsNamed } from '../../../server/tables/statements/select-rows.ts'
+import { valuesOfFilter } from '../../../server/tables/statements/shard-routing.ts'
 import {
   type Filter as BoundFilter,
   checkValueName,
   type FilterValue,
   RESULTS_MAX,
-} from '../../../collections/request/read-plans.ts'
-import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { type ShardValues, shardKeyOf, valuesOfKeys } from '../../../collections/sharding.ts'
-import { showValue } from '../../../collections/values/bad-value.ts'
-import type { Key } from '../../../collections/values/cells.ts'
-import { narrow } from '../../../collections/values/exact-json.ts'
-import type { RowsNamed } from '../../../server/collections/statements/select-rows.ts'
-import { valuesOfFilter } from '../../../server/collections/statements/shard-routing.ts'
+} from '../../../state/tables/request/read-plans.ts'
+import { DataType, primaryKeyOf, type Schema } from '../../../state/tables/schema.ts'
+import { type ShardValues, shardKeyOf, valuesOfKeys } from '../../../state/tables/sharding.ts'
+import { showValue } from '../../../state/tables/values/bad-value.ts'
+import type { Key } from '../../../state/tables/values/cells.ts'
+import { narrow } from '../../../state/tables/values/exact-json.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
 import { HoldfastError } from '../../holdfast-error.ts'
 import { toJsonText } from '../../json-text.ts'

@@ -1,10 +1,10 @@
 /** The pages of `scan()`. They follow the primary key, so the node keeps no state and any node can serve the next one. */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
-import { bucketOf, hasCompositeKey, shardKeyOf, valuesOfKeys } from '../../../collections/sharding.ts'
-import { isResultSizeError } from '../../../collections/view/result-size.ts'
-import { routeValues, valuesOfFilter } from '../../../server/collections/statements/shard-routing.ts'
+import { routeValues, valuesOfFilter } from '../../../server/tables/statements/shard-routing.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { type Field, primaryKeyOf } from '../../../state/tables/schema.ts'
+import { bucketOf, hasCompositeKey, shardKeyOf, valuesOfKeys } from '../../../state/tables/sharding.ts'
+import { isResultSizeError } from '../../../state/tables/view/result-size.ts'
 import type { Id, QueryOptions, Row } from '../../api.ts'
 import { invalidArgument, isPlainObject } from '../../arguments.ts'
 import { type ResultRows, unpackRows } from '../../packed-rows.ts'

@@ -6,26 +6,26 @@
  */
 
 import assert from 'node:assert/strict'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Compared } from '../../../collections/executor/program.ts'
-import { idsOfFields } from '../../../collections/executor/table.ts'
-import { sliceRows } from '../../../collections/gather-rows.ts'
-import { parseOrderBy } from '../../../collections/request/order-by.ts'
-import type { OutputFields } from '../../../collections/request/output-fields.ts'
-import { resolveQueryOutput } from '../../../collections/request/output-fields.ts'
-import { timeZoneOf } from '../../../collections/request/property-values.ts'
-import { ConsistencyLevel, type QueryRequest, withTimeZone } from '../../../collections/request/read-plans.ts'
-import { primaryKeyOf } from '../../../collections/schema.ts'
-import { idFieldOf } from '../../../collections/sharding.ts'
-import { toRows } from '../../../collections/values/row-block.ts'
-import { withSeed } from '../../../server/collections/service/query-rows.ts'
-import { PlanCache } from '../../../server/collections/statements/plan-cache.ts'
+import { withSeed } from '../../../server/tables/service/query-rows.ts'
+import { PlanCache } from '../../../server/tables/statements/plan-cache.ts'
+import { planAggregate, planLookup, planRowQuery } from '../../../server/tables/statements/read-statements.ts'
+import type { PlanContext, PurePlan, ResultShape } from '../../../server/tables/statements/row-plan.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { Compared } from '../../../state/tables/executor/program.ts'
+import { idsOfFields } from '../../../state/tables/executor/table.ts'
+import { sliceRows } from '../../../state/tables/gather-rows.ts'
+import { parseOrderBy } from '../../../state/tables/request/order-by.ts'
+import type { OutputFields } from '../../../state/tables/request/output-fields.ts'
+import { resolveQueryOutput } from '../../../state/tables/request/output-fields.ts'
+import { timeZoneOf } from '../../../state/tables/request/property-values.ts'
 import {
-  planAggregate,
-  planLookup,
-  planRowQuery,
-} from '../../../server/collections/statements/read-statements.ts'
-import type { PlanContext, PurePlan, ResultShape } from '../../../server/collections/statements/row-plan.ts'
+  ConsistencyLevel,
+  type QueryRequest,
+  withTimeZone,
+} from '../../../state/tables/request/read-plans.ts'
+import { primaryKeyOf } from '../../../state/tables/schema.ts'
+import { idFieldOf } from '../../../state/tables/sharding.ts'
+import { toRows } from '../../../state/tables/values/row-block.ts'
 import type { Filter, QueryOptions, RowKey } from '../../api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
 import { type MayPack, packBlock, packRows } from '../../packed-rows.ts'

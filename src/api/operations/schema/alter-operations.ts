@@ -3,11 +3,22 @@
  * renamed or dropped succeeds too.
  */
 
-import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../collections/catalog/row-life.ts'
-import { nearFields } from '../../../collections/filter/filter-error.ts'
-import { checkFieldName } from '../../../collections/request/schema-rules.ts'
+import { alterSchema, requestErasure, requireField } from '../../../server/tables/service/alter-fields.ts'
+import { authorized } from '../../../server/tables/service/authorize.ts'
+import {
+  type Action,
+  type Call,
+  describedCollection,
+  newestVersion,
+  type OfCollection,
+} from '../../../server/tables/service/call.ts'
+import { addField, checkSchemaProperties } from '../../../server/tables/service/define-collections.ts'
+import { changeExpiry } from '../../../server/tables/service/end-expiry.ts'
+import { type Collection, fieldWithId } from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../state/tables/catalog/row-life.ts'
+import { nearFields } from '../../../state/tables/filter/filter-error.ts'
+import { checkFieldName } from '../../../state/tables/request/schema-rules.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -16,25 +27,10 @@ import {
   isDropped,
   MICROSECONDS_HINT,
   namesOf,
-} from '../../../collections/schema.ts'
-import { declaredSchema, shardKeyOf } from '../../../collections/sharding.ts'
-import { showValue } from '../../../collections/values/bad-value.ts'
-import { isOptional } from '../../../collections/values/spread-column.ts'
-import {
-  alterSchema,
-  requestErasure,
-  requireField,
-} from '../../../server/collections/service/alter-fields.ts'
-import { authorized } from '../../../server/collections/service/authorize.ts'
-import {
-  type Action,
-  type Call,
-  describedCollection,
-  newestVersion,
-  type OfCollection,
-} from '../../../server/collections/service/call.ts'
-import { addField, checkSchemaProperties } from '../../../server/collections/service/define-collections.ts'
-import { changeExpiry } from '../../../server/collections/service/end-expiry.ts'
+} from '../../../state/tables/schema.ts'
+import { declaredSchema, shardKeyOf } from '../../../state/tables/sharding.ts'
+import { showValue } from '../../../state/tables/values/bad-value.ts'
+import { isOptional } from '../../../state/tables/values/spread-column.ts'
 import type { SchemaChanges } from '../../alter-types.ts'
 import { checkOptions, invalidArgument } from '../../arguments.ts'
 import { declaredType, parseSchema, type SchemaField } from '../../field-types.ts'

@@ -4,11 +4,25 @@
  * Failure model: creation is a series of idempotent steps, so calling it again completes one that a crash interrupted.
  */
 
-import { isRemoved } from '../../../collections/catalog/change-fields.ts'
-import { type Collection, collectionNamed } from '../../../collections/catalog/collections.ts'
-import { GRAPH_PARAMETERS, graphParameter } from '../../../collections/catalog/graph-parameters.ts'
-import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
-import { metricOf } from '../../../collections/catalog/index-types.ts'
+import { ChangeRefused } from '../../../server/tables/collection-catalog.ts'
+import { authorized } from '../../../server/tables/service/authorize.ts'
+import {
+  type Action,
+  databaseOf,
+  describedCollection,
+  nameOf,
+  type OfCollection,
+} from '../../../server/tables/service/call.ts'
+import { creationOf, visibleCollections } from '../../../server/tables/service/define-collections.ts'
+import { requireShardKeyIn } from '../../../server/tables/service/define-constraints.ts'
+import { defineIndex } from '../../../server/tables/service/define-indexes.ts'
+import { checkNewTable, childrenAwaiting } from '../../../server/tables/service/define-references.ts'
+import { createOrRepeat } from '../../../server/tables/service/repeated-creation.ts'
+import { isRemoved } from '../../../state/tables/catalog/change-fields.ts'
+import { type Collection, collectionNamed } from '../../../state/tables/catalog/collections.ts'
+import { GRAPH_PARAMETERS, graphParameter } from '../../../state/tables/catalog/graph-parameters.ts'
+import { HASH_TAG_PROPERTY } from '../../../state/tables/catalog/hash-tag.ts'
+import { metricOf } from '../../../state/tables/catalog/index-types.ts'
 import {
   DataType,
   type Field,
@@ -16,22 +30,8 @@ import {
   isDropped,
   isVector,
   type Schema,
-} from '../../../collections/schema.ts'
-import { idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
-import { ChangeRefused } from '../../../server/collections/collection-catalog.ts'
-import { authorized } from '../../../server/collections/service/authorize.ts'
-import {
-  type Action,
-  databaseOf,
-  describedCollection,
-  nameOf,
-  type OfCollection,
-} from '../../../server/collections/service/call.ts'
-import { creationOf, visibleCollections } from '../../../server/collections/service/define-collections.ts'
-import { requireShardKeyIn } from '../../../server/collections/service/define-constraints.ts'
-import { defineIndex } from '../../../server/collections/service/define-indexes.ts'
-import { checkNewTable, childrenAwaiting } from '../../../server/collections/service/define-references.ts'
-import { createOrRepeat } from '../../../server/collections/service/repeated-creation.ts'
+} from '../../../state/tables/schema.ts'
+import { idFieldOf, shardKeyOf } from '../../../state/tables/sharding.ts'
 import { isPlainObject } from '../../arguments.ts'
 import type { Unique } from '../../value-types.ts'
 import { fieldsOf } from '../error-fields.ts'

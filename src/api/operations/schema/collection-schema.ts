@@ -1,18 +1,18 @@
 /** Validates the options of `create()`, and derives the collection's fields from them. */
 
-import type { Properties } from '../../../collections/catalog/collections.ts'
-import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../../collections/catalog/graph-parameters.ts'
-import { HASH_TAG_PROPERTY, isHashTag } from '../../../collections/catalog/hash-tag.ts'
-import { MMAP_PROPERTY } from '../../../collections/catalog/index-types.ts'
-import type { DeclaredReference } from '../../../collections/catalog/references.ts'
-import { EXPIRY_FIELD_PROPERTY } from '../../../collections/catalog/row-life.ts'
+import type { Properties } from '../../../state/tables/catalog/collections.ts'
+import { GRAPH_PARAMETERS, GRAPH_RANGES } from '../../../state/tables/catalog/graph-parameters.ts'
+import { HASH_TAG_PROPERTY, isHashTag } from '../../../state/tables/catalog/hash-tag.ts'
+import { MMAP_PROPERTY } from '../../../state/tables/catalog/index-types.ts'
+import type { DeclaredReference } from '../../../state/tables/catalog/references.ts'
+import { EXPIRY_FIELD_PROPERTY } from '../../../state/tables/catalog/row-life.ts'
 import {
   checkFieldName,
   checkFields,
   MAX_CAPACITY_MAX,
   makeDynamicField,
   requireAnalyzer,
-} from '../../../collections/request/schema-rules.ts'
+} from '../../../state/tables/request/schema-rules.ts'
 import {
   DataType,
   DIMENSION_MAX,
@@ -22,9 +22,9 @@ import {
   SHORT_STRING_BYTES_MAX,
   VALUE_BYTES_MAX,
   withDefault,
-} from '../../../collections/schema.ts'
-import { COMPOSITE_KEY_NAME, shardedSchema } from '../../../collections/sharding.ts'
-import { showValue } from '../../../collections/values/bad-value.ts'
+} from '../../../state/tables/schema.ts'
+import { COMPOSITE_KEY_NAME, shardedSchema } from '../../../state/tables/sharding.ts'
+import { showValue } from '../../../state/tables/values/bad-value.ts'
 import { CREATE_OPTIONS, checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
 import { parseSchema, type SchemaField } from '../../field-types.ts'
 import type { CollectionOptions, Unique } from '../../value-types.ts'

@@ -1,11 +1,11 @@
 /** The options of `create()` that change an existing collection. Each needs its privilege only if it changes something. */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { MMAP_PROPERTY } from '../../../collections/catalog/index-types.ts'
-import { isEnabled } from '../../../collections/request/property-values.ts'
-import { dynamicFieldOf, type Field, fieldNamed, VALUE_BYTES_MAX } from '../../../collections/schema.ts'
-import { nameOf } from '../../../server/collections/service/call.ts'
-import { addField } from '../../../server/collections/service/define-collections.ts'
+import { nameOf } from '../../../server/tables/service/call.ts'
+import { addField } from '../../../server/tables/service/define-collections.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { MMAP_PROPERTY } from '../../../state/tables/catalog/index-types.ts'
+import { isEnabled } from '../../../state/tables/request/property-values.ts'
+import { dynamicFieldOf, type Field, fieldNamed, VALUE_BYTES_MAX } from '../../../state/tables/schema.ts'
 import { hasShortStrings } from '../row-encoding.ts'
 import type { ServiceClient } from '../service-client.ts'
 import { type Definition, schemaOf } from './collection-schema.ts'

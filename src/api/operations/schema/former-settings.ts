@@ -5,17 +5,17 @@
  * that deployment's `create()` would otherwise add again.
  */
 import { sha256Hex } from '../../../base/checksum.ts'
-import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
-import type { DeclaredReference } from '../../../collections/catalog/references.ts'
-import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../collections/catalog/row-life.ts'
+import { type Call, newestVersion } from '../../../server/tables/service/call.ts'
+import type { Collection, Properties } from '../../../state/tables/catalog/collections.ts'
+import type { DeclaredReference } from '../../../state/tables/catalog/references.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../state/tables/catalog/row-life.ts'
 import {
   type Field,
   fieldNamed,
   namesOf,
   type ScalarValue,
   type Schema,
-} from '../../../collections/schema.ts'
-import { type Call, newestVersion } from '../../../server/collections/service/call.ts'
+} from '../../../state/tables/schema.ts'
 
 const DEFAULTS_PREFIX = 'holdfast.former_defaults.'
 const EXPIRY_FIELDS = 'holdfast.former_expiry_fields'

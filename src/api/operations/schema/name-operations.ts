@@ -1,8 +1,9 @@
 /** Renames collections and manages their aliases for the library. Each change is one log entry, and applies once if it is retried. */
-import { collectionWithId } from '../../../collections/catalog/collections.ts'
-import { checkName } from '../../../collections/request/schema-rules.ts'
-import { changeReceipt } from '../../../server/collections/commits/request-tags.ts'
-import { callerRights, databaseOf, nameOf } from '../../../server/collections/service/call.ts'
+
+import { changeReceipt } from '../../../server/tables/commits/request-tags.ts'
+import { callerRights, databaseOf, nameOf } from '../../../server/tables/service/call.ts'
+import { collectionWithId } from '../../../state/tables/catalog/collections.ts'
+import { checkName } from '../../../state/tables/request/schema-rules.ts'
 import type { Collections } from '../../api.ts'
 import { checkOptions, invalidArgument } from '../../arguments.ts'
 import type { ServiceClient } from '../service-client.ts'

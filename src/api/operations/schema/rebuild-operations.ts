@@ -8,41 +8,45 @@
 import { isDeepStrictEqual } from 'node:util'
 import { storageError } from '../../../base/errors/errors.ts'
 import { slotOf } from '../../../base/key-slot.ts'
-import type { CollectionsChange } from '../../../collections/catalog/change.ts'
-import { fenceRevision, REBUILD_ENDED } from '../../../collections/catalog/change-rebuilds.ts'
+import { markCopy } from '../../../server/tables/mark-copy.ts'
+import { authorized } from '../../../server/tables/service/authorize.ts'
+import {
+  type Action,
+  type Call,
+  findCollection,
+  type OfCollection,
+} from '../../../server/tables/service/call.ts'
+import { creationOf } from '../../../server/tables/service/define-collections.ts'
+import { requireLoaded } from '../../../server/tables/service/read-rows.ts'
+import { shardNumbers } from '../../../server/tables/statements/shard-routing.ts'
+import type { CollectionsChange } from '../../../state/tables/catalog/change.ts'
+import { fenceRevision, REBUILD_ENDED } from '../../../state/tables/catalog/change-rebuilds.ts'
 import {
   type Collection,
   collectionWithId,
   fieldWithId,
   type Properties,
   type UniqueRule,
-} from '../../../collections/catalog/collections.ts'
-import { withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
-import { constraintsOf, hasOptions } from '../../../collections/catalog/constraints.ts'
-import { GRAPH_PARAMETERS } from '../../../collections/catalog/graph-parameters.ts'
-import { HASH_TAG_PROPERTY } from '../../../collections/catalog/hash-tag.ts'
-import { metricOf } from '../../../collections/catalog/index-types.ts'
-import { AUTO_ID_MIN_LIMIT, floorOf } from '../../../collections/catalog/key-floor.ts'
-import { EXPIRY_FIELD_PROPERTY, expiryFieldOf, lifeSecondsOf } from '../../../collections/catalog/row-life.ts'
-import { declaredOptions } from '../../../collections/catalog/unique-declarations.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../../collections/schema.ts'
-import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { parseRanges } from '../../../collections/shard/given-keys.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import { FenceLevel } from '../../../collections/shard/write-fence.ts'
-import { declaredSchema, idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
-import { markCopy } from '../../../server/collections/mark-copy.ts'
-import { authorized } from '../../../server/collections/service/authorize.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { withoutCompoundIndexes } from '../../../state/tables/catalog/compound-indexes.ts'
+import { constraintsOf, hasOptions } from '../../../state/tables/catalog/constraints.ts'
+import { GRAPH_PARAMETERS } from '../../../state/tables/catalog/graph-parameters.ts'
+import { HASH_TAG_PROPERTY } from '../../../state/tables/catalog/hash-tag.ts'
+import { metricOf } from '../../../state/tables/catalog/index-types.ts'
+import { AUTO_ID_MIN_LIMIT, floorOf } from '../../../state/tables/catalog/key-floor.ts'
 import {
-  type Action,
-  type Call,
-  findCollection,
-  type OfCollection,
-} from '../../../server/collections/service/call.ts'
-import { creationOf } from '../../../server/collections/service/define-collections.ts'
-import { requireLoaded } from '../../../server/collections/service/read-rows.ts'
-import { shardNumbers } from '../../../server/collections/statements/shard-routing.ts'
+  EXPIRY_FIELD_PROPERTY,
+  expiryFieldOf,
+  lifeSecondsOf,
+} from '../../../state/tables/catalog/row-life.ts'
+import { declaredOptions } from '../../../state/tables/catalog/unique-declarations.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { DataType, type Field, fieldNamed, isVector, type Schema } from '../../../state/tables/schema.ts'
+import { parseHeadReply, ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { parseRanges } from '../../../state/tables/shard/given-keys.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { FenceLevel } from '../../../state/tables/shard/write-fence.ts'
+import { declaredSchema, idFieldOf, shardKeyOf } from '../../../state/tables/sharding.ts'
 import { invalidArgument } from '../../arguments.ts'
 import { HoldfastError } from '../../holdfast-error.ts'
 import type { Unique } from '../../value-types.ts'

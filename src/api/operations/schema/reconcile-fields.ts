@@ -4,8 +4,10 @@
  * warning, so that the previous deployment of an application still starts, and undoes nothing.
  */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../collections/catalog/row-life.ts'
+import { countRows } from '../../../server/tables/service/alter-fields.ts'
+import { authorized } from '../../../server/tables/service/authorize.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { EXPIRY_FIELD_PROPERTY, expiryFieldOf } from '../../../state/tables/catalog/row-life.ts'
 import {
   dynamicFieldOf,
   type Field,
@@ -14,11 +16,9 @@ import {
   isVector,
   namesOf,
   type Schema,
-} from '../../../collections/schema.ts'
-import { declaredSchema } from '../../../collections/sharding.ts'
-import { isOptional } from '../../../collections/values/spread-column.ts'
-import { countRows } from '../../../server/collections/service/alter-fields.ts'
-import { authorized } from '../../../server/collections/service/authorize.ts'
+} from '../../../state/tables/schema.ts'
+import { declaredSchema } from '../../../state/tables/sharding.ts'
+import { isOptional } from '../../../state/tables/values/spread-column.ts'
 import { declaredType } from '../../field-types.ts'
 import { HoldfastError } from '../../holdfast-error.ts'
 import type { ServiceClient } from '../service-client.ts'

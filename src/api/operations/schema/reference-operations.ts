@@ -1,31 +1,35 @@
 /** The library's calls that add and drop references, and the part of `create()` that declares them. */
 
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
-import { type Collection, collectionNamed, DELETE_ACTIONS } from '../../../collections/catalog/collections.ts'
-import {
-  type AddReference,
-  type DeclaredReference,
-  findReference,
-  keyFieldsOf,
-} from '../../../collections/catalog/references.ts'
-import { fieldNamed, isDropped, type Schema } from '../../../collections/schema.ts'
-import { showValue } from '../../../collections/values/bad-value.ts'
-import { authorized } from '../../../server/collections/service/authorize.ts'
+import { authorized } from '../../../server/tables/service/authorize.ts'
 import {
   type Action,
   type Call,
   describedCollection,
   newestVersion,
   type OfCollection,
-} from '../../../server/collections/service/call.ts'
+} from '../../../server/tables/service/call.ts'
 import {
   ACTION_METHODS,
   addReference,
   bindReferences,
   childrenAwaiting,
   dropReference,
-} from '../../../server/collections/service/define-references.ts'
-import { loadRestored } from '../../../server/collections/service/load-on-use.ts'
+} from '../../../server/tables/service/define-references.ts'
+import { loadRestored } from '../../../server/tables/service/load-on-use.ts'
+import {
+  type Collection,
+  collectionNamed,
+  DELETE_ACTIONS,
+} from '../../../state/tables/catalog/collections.ts'
+import {
+  type AddReference,
+  type DeclaredReference,
+  findReference,
+  keyFieldsOf,
+} from '../../../state/tables/catalog/references.ts'
+import { fieldNamed, isDropped, type Schema } from '../../../state/tables/schema.ts'
+import { showValue } from '../../../state/tables/values/bad-value.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
 import { HoldfastError } from '../../holdfast-error.ts'
 import type { Reference } from '../../value-types.ts'

@@ -3,22 +3,31 @@
  * indexes that Milvus clients created under other names. A compound index is a list of those, or its name: `(tenant, created)`.
  */
 
+import { alterSchema } from '../../../server/tables/service/alter-fields.ts'
+import {
+  type Call,
+  describedCollection,
+  nameOf,
+  type OfCollection,
+} from '../../../server/tables/service/call.ts'
+import { constrain } from '../../../server/tables/service/define-constraints.ts'
+import { defineIndex, type NewIndex } from '../../../server/tables/service/define-indexes.ts'
 import {
   type Collection,
   fieldWithId,
   type Index,
   type RemovedIndex,
-} from '../../../collections/catalog/collections.ts'
+} from '../../../state/tables/catalog/collections.ts'
 import {
   type CompoundIndex,
   checkColumns,
   compoundIndexesOf,
   propertyOfIndex,
-} from '../../../collections/catalog/compound-indexes.ts'
-import { constraintsOf, uniqueOn } from '../../../collections/catalog/constraints.ts'
-import { isSamePath, pathWithin } from '../../../collections/catalog/json-index-path.ts'
-import { nameOfRule } from '../../../collections/catalog/unique-declarations.ts'
-import { resolveFieldPath } from '../../../collections/request/order-by.ts'
+} from '../../../state/tables/catalog/compound-indexes.ts'
+import { constraintsOf, uniqueOn } from '../../../state/tables/catalog/constraints.ts'
+import { isSamePath, pathWithin } from '../../../state/tables/catalog/json-index-path.ts'
+import { nameOfRule } from '../../../state/tables/catalog/unique-declarations.ts'
+import { resolveFieldPath } from '../../../state/tables/request/order-by.ts'
 import {
   DataType,
   dynamicFieldOf,
@@ -26,18 +35,9 @@ import {
   fieldNamed,
   isComparable,
   type Schema,
-} from '../../../collections/schema.ts'
-import { typeName } from '../../../collections/type-names.ts'
-import { showValue } from '../../../collections/values/bad-value.ts'
-import { alterSchema } from '../../../server/collections/service/alter-fields.ts'
-import {
-  type Call,
-  describedCollection,
-  nameOf,
-  type OfCollection,
-} from '../../../server/collections/service/call.ts'
-import { constrain } from '../../../server/collections/service/define-constraints.ts'
-import { defineIndex, type NewIndex } from '../../../server/collections/service/define-indexes.ts'
+} from '../../../state/tables/schema.ts'
+import { typeName } from '../../../state/tables/type-names.ts'
+import { showValue } from '../../../state/tables/values/bad-value.ts'
 import { invalidArgument } from '../../arguments.ts'
 
 /** Commas inside quotes belong to a JSON key. */

@@ -3,27 +3,23 @@
  * object, or the name that `listIndexes()` gives it.
  */
 
-import { isRemoved } from '../../../collections/catalog/change-fields.ts'
+import { alterSchema } from '../../../server/tables/service/alter-fields.ts'
+import { type Call, describedCollection, type OfCollection } from '../../../server/tables/service/call.ts'
+import { addUnique, constrain } from '../../../server/tables/service/define-constraints.ts'
+import { isRemoved } from '../../../state/tables/catalog/change-fields.ts'
 import {
   type Collection,
   fieldWithId,
   type RemovedIndex,
   type UniqueRule,
-} from '../../../collections/catalog/collections.ts'
-import { mapOptions, uniqueOn } from '../../../collections/catalog/constraints.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { mapOptions, uniqueOn } from '../../../state/tables/catalog/constraints.ts'
 import {
   type DeclaredOptions,
   parseRule,
   splitOptions,
-} from '../../../collections/catalog/unique-declarations.ts'
-import { DataType, isDropped, type Schema } from '../../../collections/schema.ts'
-import { alterSchema } from '../../../server/collections/service/alter-fields.ts'
-import {
-  type Call,
-  describedCollection,
-  type OfCollection,
-} from '../../../server/collections/service/call.ts'
-import { addUnique, constrain } from '../../../server/collections/service/define-constraints.ts'
+} from '../../../state/tables/catalog/unique-declarations.ts'
+import { DataType, isDropped, type Schema } from '../../../state/tables/schema.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
 import { fieldsOfIndex, nameOfUniqueOn, namesDroppedField, parseIndex } from './scalar-indexes.ts'
 

@@ -2,7 +2,7 @@
  * The work that a state needs because it arrived as another replica's files. No record has passed through this node, so the state
  * hash is unverified. The files also hold the deleted and overwritten values that the sender had not compacted yet.
  *
- * A record in the engine names the next step, so the work continues after a restart. server/space/file-copy-follow-up.ts
+ * A record in the engine names the next step, so the work continues after a restart. server/upkeep/space/file-copy-follow-up.ts
  * schedules it.
  *
  * Failure model: an engine fault is reported to the replica and rethrown. A crash at worst repeats a step.

@@ -5,21 +5,21 @@
  * store before the next append.
  */
 
-import type { ObjectStore } from '../../env/object-store.ts'
-import { entryTimeMs } from '../../replica/log/entry-payload.ts'
-import { Archive } from '../../storage/archive/archive.ts'
-import { encodeBody } from '../../storage/archive/archive-body.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
+import { entryTimeMs } from '../../../replica/log/entry-payload.ts'
+import { Archive } from '../format/archive.ts'
+import { encodeBody } from '../format/archive-body.ts'
 import {
   archiveObject,
   overflowObject,
   type PackedObject,
   packObject,
   type StoredHeader,
-} from '../../storage/archive/archive-object.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { jumpToleranceMs } from './clock-jumps.ts'
+} from '../format/archive-object.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { jumpToleranceMs } from '../restore/clock-jumps.ts'
+import { findDestructive } from '../restore/destructive-commands.ts'
 import type { Collected } from './collect-round.ts'
-import { findDestructive } from './destructive-commands.ts'
 
 export type Head = {
   /** The last stored sequence; 0 if the archive is empty. */

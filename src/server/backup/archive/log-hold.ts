@@ -6,11 +6,11 @@
  * runs low, and the archiver then records a gap.
  */
 
-import type { GroupId } from '../../base/ids.ts'
-import type { LogIndex } from '../../base/log-entry.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { LogRetention } from '../../replica/log/log-holds.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { LogIndex } from '../../../base/log-entry.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { LogRetention } from '../../../replica/log/log-holds.ts'
 
 /** The limit on the size of the entries retained for the archiver, which is needed because the log is kept in memory. */
 const HELD_BYTES_MAX = 128 * 1024 * 1024

@@ -1,10 +1,10 @@
 /** The archiver's requests to other nodes (request kind `archive`, docs/internals/formats/archive.md#peer-requests). */
-import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import type { GroupId } from '../../base/ids.ts'
-import { readGroupId } from '../../base/read-group-id.ts'
-import { type GroupLog, readGroupLog, writeGroupLog } from '../../storage/archive/archive-body.ts'
+import { type ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteWriter } from '../../../base/byte-writer.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import { readGroupId } from '../../../base/read-group-id.ts'
+import { type GroupLog, readGroupLog, writeGroupLog } from '../format/archive-body.ts'
 
 const FETCH = 0
 const RELEASE = 1

@@ -4,15 +4,15 @@
  *
  * Failure model: a replica that does not answer in time counts as unavailable, and the next one is asked.
  */
-import type { ByteReader } from '../../base/byte-reader.ts'
-import { crc32 } from '../../base/checksum.ts'
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import type { LogIndex } from '../../base/log-entry.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import type { Respond, Transport } from '../../replica/transport/transport.ts'
-import type { DirectoryReport } from '../backup/directory-reports.ts'
+import type { ByteReader } from '../../../base/byte-reader.ts'
+import { crc32 } from '../../../base/checksum.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
+import type { LogIndex } from '../../../base/log-entry.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import type { Respond, Transport } from '../../../replica/transport/transport.ts'
+import type { DirectoryReport } from '../format/directory-reports.ts'
 import type { LogHold } from './log-hold.ts'
 import {
   type ArchiveRequest,

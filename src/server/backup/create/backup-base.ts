@@ -4,13 +4,20 @@
  * The base is the history's newest backup, whichever node took it. If it is damaged there is no base, so the next backup is full and
  * needs none of the damaged objects.
  */
+
+import { manifestObject, readManifest } from '../format/backup-objects.ts'
+import { mayExtend } from '../format/chain-rules.ts'
+import { checkKey, type Manifest } from '../format/manifest.ts'
+import {
+  type Damage,
+  damageByBackup,
+  damageOf,
+  type ProofRecord,
+  runSubject,
+} from '../format/proof-record.ts'
+import { manifestsOf, type StoredBackup } from '../format/retention-rules.ts'
+import { checkStored } from '../format/verify-backup.ts'
 import { type RunSource, verifyRuns } from '../objects/run-reader.ts'
-import { manifestObject, readManifest } from './backup-objects.ts'
-import { mayExtend } from './chain-rules.ts'
-import { checkKey, type Manifest } from './manifest.ts'
-import { type Damage, damageByBackup, damageOf, type ProofRecord, runSubject } from './proof-record.ts'
-import { manifestsOf, type StoredBackup } from './retention.ts'
-import { checkStored } from './verify-backup.ts'
 
 const LISTINGS_AT_ONCE = 8
 

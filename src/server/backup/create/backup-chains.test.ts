@@ -2,13 +2,19 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { describe, test } from 'node:test'
-import { BackupWorkload } from '../../../sim/backup/backup-workload.ts'
+import { BackupWorkload } from '../../../../sim/backup/backup-workload.ts'
+import { listBackups } from '../format/backup-objects.ts'
+import { countToMerge } from '../format/chain-rules.ts'
+import type { Manifest } from '../format/manifest.ts'
+import {
+  damageByBackup,
+  PROOF_OBJECT,
+  provenMsOf,
+  readProof,
+  recordFindings,
+} from '../format/proof-record.ts'
 import { BackupKey } from '../objects/backup-key.ts'
-import { listBackups } from './backup-objects.ts'
-import { countToMerge } from './chain-rules.ts'
 import type { BackupOutcome } from './create-backup.ts'
-import type { Manifest } from './manifest.ts'
-import { damageByBackup, PROOF_OBJECT, provenMsOf, readProof, recordFindings } from './proof-record.ts'
 
 const KEY = BackupKey.parse('5a'.repeat(32))
 const HOUR_MS = 3_600_000
@@ -209,7 +215,7 @@ describe('the proof of a backup', () => {
 
   test('is read from a record of format 1', async () => {
     const store = new BackupWorkload('fixture').bucket.connect()
-    const fixture = new URL('../../../test/compatibility/fixtures/backup-proof-1/proof', import.meta.url)
+    const fixture = new URL('../../../../test/compatibility/fixtures/backup-proof-1/proof', import.meta.url)
     await store.put(PROOF_OBJECT, readFileSync(fixture))
     assert.deepEqual(await readProof(store), {
       readings: {

@@ -5,12 +5,12 @@
  * Failure model: the files are never synced, and a restart discards them. After any disk error the keys count as lost, and the
  * next backup scans the state instead.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { KeyOrder } from '../../base/containers/key-order.ts'
-import { copyString } from '../../base/copy-string.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Logger } from '../../env/logger.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { KeyOrder } from '../../../base/containers/key-order.ts'
+import { copyString } from '../../../base/copy-string.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Logger } from '../../../env/logger.ts'
 import { type KeyCursor, type KeyFile, KeyFileReader, KeyFileUnusable, KeyFileWriter } from './key-file.ts'
 import { BACKUP_DIRECTORY, SPILL_PREFIX } from './last-backup.ts'
 

@@ -9,18 +9,12 @@
 
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { StorageError, toStorageError } from '../../base/errors/errors.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { ObjectStore } from '../../env/object-store.ts'
-import type { Random } from '../../env/random.ts'
-import type { ChunkCodec } from '../objects/chunk.ts'
-import { verifyRuns } from '../objects/run-reader.ts'
-import type { Run } from '../objects/run-records.ts'
-import { RunWriter, type RunWriterOptions } from '../objects/run-writer.ts'
-import type { StoredFile } from '../objects/stored-file.ts'
-import { checkBase, chooseBase } from './backup-base.ts'
-import { makeBackupName, makeRunId } from './backup-name.ts'
+import { StorageError, toStorageError } from '../../../base/errors/errors.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
+import type { Random } from '../../../env/random.ts'
+import { makeBackupName, makeRunId } from '../format/backup-name.ts'
 import {
   listBackups,
   manifestObject,
@@ -28,10 +22,8 @@ import {
   removeBackups,
   removeGarbage,
   removeRun,
-} from './backup-objects.ts'
-import { countToMerge, isCrowded } from './chain-rules.ts'
-import { JobLease, type UnfinishedRun } from './job-lease.ts'
-import { type LastBackup, NewKeyFiles, readLastBackup } from './last-backup.ts'
+} from '../format/backup-objects.ts'
+import { countToMerge, isCrowded } from '../format/chain-rules.ts'
 import {
   encodeManifest,
   type GroupBackup,
@@ -40,9 +32,8 @@ import {
   type Manifest,
   referencedRuns,
   type Verification,
-} from './manifest.ts'
-import type { ManifestCache } from './manifest-cache.ts'
-import { mergeRuns } from './merge-runs.ts'
+} from '../format/manifest.ts'
+import type { ManifestCache } from '../format/manifest-cache.ts'
 import {
   type Damage,
   damageOf,
@@ -53,8 +44,17 @@ import {
   readProof,
   recordFindings,
   withFindings,
-} from './proof-record.ts'
-import { chooseExpired, type StoredBackup } from './retention.ts'
+} from '../format/proof-record.ts'
+import { chooseExpired, type StoredBackup } from '../format/retention-rules.ts'
+import { JobLease, type UnfinishedRun } from '../lease/job-lease.ts'
+import type { ChunkCodec } from '../objects/chunk.ts'
+import { verifyRuns } from '../objects/run-reader.ts'
+import type { Run } from '../objects/run-records.ts'
+import { RunWriter, type RunWriterOptions } from '../objects/run-writer.ts'
+import type { StoredFile } from '../objects/stored-file.ts'
+import { checkBase, chooseBase } from './backup-base.ts'
+import { type LastBackup, NewKeyFiles, readLastBackup } from './last-backup.ts'
+import { mergeRuns } from './merge-runs.ts'
 import { type GroupBase, type GroupOutput, hasKeyFile, writeChain } from './write-chain.ts'
 import type { StateSource } from './write-group.ts'
 

@@ -4,9 +4,9 @@ import type { Buffer } from 'node:buffer'
 import { readFileSync } from 'node:fs'
 import { Readable } from 'node:stream'
 import { test } from 'node:test'
-import { createSimDisk } from '../../../sim/disk/disk.ts'
-import { createSimRandom } from '../../../sim/world/random.ts'
-import { StateHash } from '../../base/hash64.ts'
+import { createSimDisk } from '../../../../sim/disk/disk.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
+import { StateHash } from '../../../base/hash64.ts'
 import type { RunWriter } from '../objects/run-writer.ts'
 import { KeyFileReader, KeyFileUnusable, KeyFileWriter } from './key-file.ts'
 import { writeChanges } from './write-changes.ts'
@@ -24,7 +24,7 @@ const trackChanges: Write = (parts, before, state) =>
   writeChanges(parts, before, Readable.from([[{ key: 'd', value: state['d'] ?? null }]]))
 
 function fixture(name: string): Buffer {
-  return readFileSync(new URL(`../../../test/compatibility/fixtures/key-files-1/${name}`, import.meta.url))
+  return readFileSync(new URL(`../../../../test/compatibility/fixtures/key-files-1/${name}`, import.meta.url))
 }
 
 function digestOf(state: State): string {

@@ -7,13 +7,13 @@
  */
 import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
-import { ByteReader } from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { crc32 } from '../../base/checksum.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import { recordLanes, type StateHash } from '../../base/hash64.ts'
-import type { Disk, DiskFile } from '../../env/disk.ts'
+import { ByteReader } from '../../../base/byte-reader.ts'
+import { ByteWriter } from '../../../base/byte-writer.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { crc32 } from '../../../base/checksum.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { recordLanes, type StateHash } from '../../../base/hash64.ts'
+import type { Disk, DiskFile } from '../../../env/disk.ts'
 
 const BLOCK_BYTES = 256 * 1024
 /** The maximum block size. A block ends after the entry that fills it, and a key is at most 1 MiB. */

@@ -4,12 +4,12 @@
  * unreadable, the next backup derives the key lists from the store.
  */
 import { Buffer } from 'node:buffer'
-import { crc32 } from '../../base/checksum.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import type { Disk } from '../../env/disk.ts'
+import { crc32 } from '../../../base/checksum.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import type { Disk } from '../../../env/disk.ts'
+import { MANIFEST_BYTES_MAX, type Manifest } from '../format/manifest.ts'
 import type { Run } from '../objects/run-records.ts'
 import { type KeyFile, KeyFileWriter } from './key-file.ts'
-import { MANIFEST_BYTES_MAX, type Manifest } from './manifest.ts'
 
 export const BACKUP_DIRECTORY = 'backup'
 /** Begins the names of the files of changed keys, which share the directory (changed-keys.ts). */

@@ -6,15 +6,21 @@
  */
 
 import type { Logger } from '../../../env/logger.ts'
-import { removeRun } from '../../../storage/backup/backup-objects.ts'
-import type { FileUpload } from '../../../storage/backup/create-backup.ts'
-import { indexFilesOf } from '../../../storage/backup/manifest.ts'
-import { checkStored } from '../../../storage/backup/verify-backup.ts'
-import { transferEach, windowsOf } from '../../../storage/objects/pipelining.ts'
-import { type RunSource, verifyRuns } from '../../../storage/objects/run-reader.ts'
-import { readBlocks, type StoredFile, writeBlocks } from '../../../storage/objects/stored-file.ts'
-import { FAILURES_MAX, logFailure, sizeOf } from './copy-indexes.ts'
-import { copyableOf, type IndexOffer, type IndexReader, isRecent, positionOf } from './index-offer.ts'
+import { transferEach, windowsOf } from '../../../env/pipelining.ts'
+import { FAILURES_MAX, logFailure, sizeOf } from '../../tables/index-copies/copy-indexes.ts'
+import {
+  copyableOf,
+  type IndexOffer,
+  type IndexReader,
+  isRecent,
+  positionOf,
+} from '../../tables/index-copies/index-offer.ts'
+import { removeRun } from '../format/backup-objects.ts'
+import { indexFilesOf } from '../format/manifest.ts'
+import { checkStored } from '../format/verify-backup.ts'
+import { type RunSource, verifyRuns } from '../objects/run-reader.ts'
+import { readBlocks, type StoredFile, writeBlocks } from '../objects/stored-file.ts'
+import type { FileUpload } from './create-backup.ts'
 
 /** An upload opens this many files at once, so that a delete just after a snapshot does not remove them before their turn. */
 const OPEN_FILES_MAX = 16

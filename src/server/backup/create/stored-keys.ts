@@ -4,12 +4,12 @@
  *
  * Failure model: at its end the cursor compares the list with the backup's state hash, and throws `KeyFileUnusable` if they differ.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { recordHash, StateHash } from '../../base/hash64.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { recordHash, StateHash } from '../../../base/hash64.ts'
+import type { GroupBackup } from '../format/manifest.ts'
 import { type RunSource, readMerged } from '../objects/run-reader.ts'
 import type { Run } from '../objects/run-records.ts'
 import { addFingerprint, fingerprintOf, type KeyCursor, KeyFileUnusable } from './key-file.ts'
-import type { GroupBackup } from './manifest.ts'
 
 const PAGE_ENTRIES = 1_024
 

@@ -5,8 +5,8 @@
  * Failure model: if the list misses a change or a changed record is corrupt, the hashes differ. `KeyFileUnusable` then forces a
  * scan, which tells the two cases apart.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { recordLanes, StateHash } from '../../base/hash64.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { recordLanes, StateHash } from '../../../base/hash64.ts'
 import type { RunRecord } from '../objects/run-records.ts'
 import { addFingerprint, fingerprintOf, type KeyCursor, KeyFileUnusable } from './key-file.ts'
 import { type GroupParts, NO_BOUNDARY_LANE } from './write-group.ts'

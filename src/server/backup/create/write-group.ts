@@ -2,10 +2,10 @@
  * Writes one group's state as a run: either in full, or as the changes since the backup that the key list
  * describes. Either way every record is read and checked against the replica's state hash.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import { recordLanes, StateHash } from '../../base/hash64.ts'
-import type { KeyValue } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { recordLanes, StateHash } from '../../../base/hash64.ts'
+import type { KeyValue } from '../../../base/machine.ts'
 import type { RunRecord } from '../objects/run-records.ts'
 import type { RunWriter } from '../objects/run-writer.ts'
 import { fingerprintOf, type KeyCursor, type KeyFileWriter } from './key-file.ts'

@@ -1,11 +1,11 @@
 /** The body of an archive object: each group's Raft entries and state digests (docs/internals/formats/archive.md). */
 
-import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
-import type { GroupId } from '../../base/ids.ts'
-import type { StateDigest } from '../../base/log-entry.ts'
-import { type Entry, EntryKind, makeLogIndex, makeTerm, payloadBytes } from '../../base/log-entry.ts'
-import { readGroupId } from '../../base/read-group-id.ts'
+import { ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
+import { ByteWriter } from '../../../base/byte-writer.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { StateDigest } from '../../../base/log-entry.ts'
+import { type Entry, EntryKind, makeLogIndex, makeTerm, payloadBytes } from '../../../base/log-entry.ts'
+import { readGroupId } from '../../../base/read-group-id.ts'
 
 /** The maximum encoded size of an entry's term, kind and payload length. */
 const ENTRY_OVERHEAD_BYTES = 16

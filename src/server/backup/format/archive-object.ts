@@ -5,10 +5,10 @@
  * reordered object without the encryption key.
  */
 import { Buffer } from 'node:buffer'
-import { sha256Hex } from '../../base/checksum.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { GROUP_ID_MAX } from '../../base/ids.ts'
+import { sha256Hex } from '../../../base/checksum.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import { GROUP_ID_MAX } from '../../../base/ids.ts'
 import {
   findInvalidMember,
   integerBetween,
@@ -19,7 +19,7 @@ import {
   matching,
   nullable,
   objectWith,
-} from '../../base/json/json-shape.ts'
+} from '../../../base/json/json-shape.ts'
 import { type Chunk, type ChunkCodec, type ChunkName, packChunk } from '../objects/chunk.ts'
 import { frameManifest, unframeManifest } from '../objects/manifest-frame.ts'
 

@@ -5,13 +5,13 @@
  * they affect only the restores that need them.
  */
 import { Buffer } from 'node:buffer'
-import { sha256Hex } from '../../base/checksum.ts'
-import { StorageError } from '../../base/errors/errors.ts'
-import { type ByteRange, OBJECT_LIST_MAX, type ObjectStore } from '../../env/object-store.ts'
+import { sha256Hex } from '../../../base/checksum.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { type ByteRange, OBJECT_LIST_MAX, type ObjectStore } from '../../../env/object-store.ts'
+import { readInOrder, windowsOf } from '../../../env/pipelining.ts'
 import { backupError } from '../objects/backup-error.ts'
 import { unpackChunk } from '../objects/chunk.ts'
 import { isSignedWith } from '../objects/manifest-frame.ts'
-import { readInOrder, windowsOf } from '../objects/pipelining.ts'
 import type { RunSource } from '../objects/run-reader.ts'
 import { decodeBody, type GroupLog } from './archive-body.ts'
 import {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom } from '../../../sim/world/random.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
 import { isBackupName, makeBackupName, timeOfName } from './backup-name.ts'
 
 test('a backup name encodes its UTC time, matching Date', () => {

@@ -1,5 +1,5 @@
 /** Backup names: a UTC timestamp, so that names sort by time, and a random suffix that keeps them unique. */
-import { type Random, randomHex } from '../../env/random.ts'
+import { type Random, randomHex } from '../../../env/random.ts'
 
 const NAME = /^(\d{4})(\d{2})(\d{2})T(\d{2})(\d{2})(\d{2})[.](\d{3})Z-[0-9a-f]{8}$/
 const DAY_MS = 86_400_000

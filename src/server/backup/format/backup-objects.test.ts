@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
-import { BackupWorkload } from '../../../sim/backup/backup-workload.ts'
-import { LinkedService, oneWritePerSecondAndName } from '../../../sim/object-store/linked-service.ts'
-import { createSimClock } from '../../../sim/world/clock.ts'
-import { driveUntilSettled } from '../../../sim/world/drive.ts'
-import { createSimRandom } from '../../../sim/world/random.ts'
-import { createScheduler } from '../../../sim/world/scheduler.ts'
-import { named } from '../../../test/support/conformance/object-store-suite.ts'
+import { BackupWorkload } from '../../../../sim/backup/backup-workload.ts'
+import { LinkedService, oneWritePerSecondAndName } from '../../../../sim/object-store/linked-service.ts'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { driveUntilSettled } from '../../../../sim/world/drive.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
+import { named } from '../../../../test/support/conformance/object-store-suite.ts'
+import { JobLease } from '../lease/job-lease.ts'
 import { removeGarbage } from './backup-objects.ts'
-import { JobLease } from './job-lease.ts'
 
 test('removing 200 runs renews the lease once, on a store that allows one write a second to a name', async () => {
   const scheduler = createScheduler()

@@ -5,14 +5,14 @@
  * one exists.
  */
 import type { Buffer } from 'node:buffer'
-import { StorageError } from '../../base/errors/errors.ts'
-import { type ListPage, OBJECT_LIST_MAX, type ObjectStore } from '../../env/object-store.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { type ListPage, OBJECT_LIST_MAX, type ObjectStore } from '../../../env/object-store.ts'
 import { backupError } from '../objects/backup-error.ts'
 import { deleteUnder, inBatches, objectsUnder } from '../objects/store-prefix.ts'
 import { isBackupName, timeOfName } from './backup-name.ts'
 import { decodeManifest, type Manifest, referencedRuns } from './manifest.ts'
 import { ManifestCache } from './manifest-cache.ts'
-import type { StoredBackup } from './retention.ts'
+import type { StoredBackup } from './retention-rules.ts'
 
 const BACKUPS = 'backups/'
 export const RUNS = 'runs/'

@@ -2,8 +2,8 @@
  * Orders the backups of one cluster although its clock was set back. A backup can then be dated after one that has later writes,
  * and a restore that went by the dates would omit them. The log positions and logical times show the true order.
  */
-import { STEP_TOLERANCE_MS } from '../../replica/transport/logical-clock.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
+import { STEP_TOLERANCE_MS } from '../../../replica/transport/logical-clock.ts'
+import type { Manifest } from './manifest.ts'
 import { appliedOf } from './saved-state.ts'
 
 /** Whether `backup` was taken after `other`, but has an earlier date because the clock was set back in between. */

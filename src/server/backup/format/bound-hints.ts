@@ -5,8 +5,8 @@
  * Failure model: a hint may be absent, corrupt or stale. A lookup checks it against the objects, and the caller lists them if it fails.
  */
 import { Buffer } from 'node:buffer'
-import { StorageError } from '../../base/errors/errors.ts'
-import type { ObjectStore } from '../../env/object-store.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
 import { archiveObject } from './archive-object.ts'
 
 /** The archiver writes at most this many objects beyond the hint `last`. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom } from '../../../sim/world/random.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
 import type { Run } from '../objects/run-records.ts'
 import { countToMerge, mayExtend } from './chain-rules.ts'
 

@@ -1,6 +1,7 @@
 /** Recognises a cluster that runs on file copies of its data directories (docs/internals/design/backups.md#histories). Pure. */
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import type { RecordedDirectory } from '../control/backup-history-machine.ts'
+
+import type { RecordedDirectory } from '../../../state/machines/backup-history-machine.ts'
+import type { Manifest } from './manifest.ts'
 
 /** A member's description of its data directory. */
 export type DirectoryReport = RecordedDirectory & {

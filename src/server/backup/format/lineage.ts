@@ -1,8 +1,8 @@
 /** How the histories in a backup location descend from one another. */
 
-import { isoTime } from '../../base/display/iso-time.ts'
-import type { HistoryParent } from '../../base/history-parent.ts'
-import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
+import { isoTime } from '../../../base/display/iso-time.ts'
+import type { HistoryParent } from '../../../base/history-parent.ts'
+import { byCluster, type StoredBackup } from './retention-rules.ts'
 
 type Relative = { readonly clusterId: string; readonly time: string; readonly reason: string }
 

@@ -7,7 +7,7 @@
  */
 import { isDeepStrictEqual } from 'node:util'
 import { indexFilesOf, type Manifest } from './manifest.ts'
-import type { StoredBackup } from './retention.ts'
+import type { StoredBackup } from './retention-rules.ts'
 
 export class ManifestCache {
   readonly #entries = new Map<string, { readonly version: string; readonly backup: StoredBackup }>()

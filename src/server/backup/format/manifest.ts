@@ -5,10 +5,10 @@
 
 import assert from 'node:assert/strict'
 import type { Buffer } from 'node:buffer'
-import { storageError } from '../../base/errors/errors.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import type { HistoryParent } from '../../base/history-parent.ts'
-import { GROUP_ID_MAX } from '../../base/ids.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import type { HistoryParent } from '../../../base/history-parent.ts'
+import { GROUP_ID_MAX } from '../../../base/ids.ts'
 import {
   findInvalidMember,
   integerBetween,
@@ -23,7 +23,7 @@ import {
   optional,
   recordOf,
   type Shape,
-} from '../../base/json/json-shape.ts'
+} from '../../../base/json/json-shape.ts'
 import { backupError } from '../objects/backup-error.ts'
 import type { BackupKey } from '../objects/backup-key.ts'
 import { frameManifest, isSignedWith, unframeManifest } from '../objects/manifest-frame.ts'

@@ -6,16 +6,16 @@
  * and the next reading finds their damage again.
  */
 import type { Buffer } from 'node:buffer'
-import { StorageError } from '../../base/errors/errors.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { isCount, isString, listOf, objectWith, optional, recordOf } from '../../base/json/json-shape.ts'
-import type { ObjectStore, PutCondition } from '../../env/object-store.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import { isCount, isString, listOf, objectWith, optional, recordOf } from '../../../base/json/json-shape.ts'
+import type { ObjectStore, PutCondition } from '../../../env/object-store.ts'
 import { frameManifest, unframeManifest } from '../objects/manifest-frame.ts'
 import type { Run } from '../objects/run-records.ts'
 import { listBackups, manifestObject } from './backup-objects.ts'
 import { type Manifest, referencedRuns } from './manifest.ts'
 import type { ManifestCache } from './manifest-cache.ts'
-import type { StoredBackup } from './retention.ts'
+import type { StoredBackup } from './retention-rules.ts'
 
 export const PROOF_OBJECT = 'proof'
 /** A writer gives up after this many conflicts with other writers. */

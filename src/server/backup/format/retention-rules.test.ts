@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom } from '../../../sim/world/random.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
 import type { Run } from '../objects/run-records.ts'
 import type { Manifest, Verification } from './manifest.ts'
-import { chooseExpired, lastGood, longestKeepMs, manifestsOf, type StoredBackup } from './retention.ts'
+import { chooseExpired, lastGood, longestKeepMs, manifestsOf, type StoredBackup } from './retention-rules.ts'
 
 function run(id: string, storedBytes = 100): Run {
   return { id, list: '', pieces: 1, records: 1, plainBytes: 1, storedBytes }

@@ -1,9 +1,9 @@
 /** A backup manifest with a valid checksum and invalid contents is reported as corrupt. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom } from '../../../sim/world/random.ts'
-import { BACKUP_NAME, backupManifest } from '../../../test/faults/fuzz/manifest-corpus.ts'
-import { decodeManifest, encodeManifest, type GroupBackup } from '../../storage/backup/manifest.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
+import { BACKUP_NAME, backupManifest } from '../../../../test/faults/fuzz/manifest-corpus.ts'
+import { decodeManifest, encodeManifest, type GroupBackup } from './manifest.ts'
 import { refuseNewerBackup } from './saved-state.ts'
 
 const MANIFEST = backupManifest(createSimRandom(1))

@@ -1,12 +1,12 @@
 /** Decodes and checks a backup's metadata for each group before its records are read. */
 
 import { Buffer } from 'node:buffer'
-import { MalformedBytes } from '../../base/byte-reader.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import { makeGroupId } from '../../base/ids.ts'
-import { type AppliedRecord, decodeApplied } from '../../replica/state/engine-records.ts'
-import type { GroupBackup, Manifest } from '../../storage/backup/manifest.ts'
-import { newestVersionOf } from '../machines.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { makeGroupId } from '../../../base/ids.ts'
+import { type AppliedRecord, decodeApplied } from '../../../replica/state/engine-records.ts'
+import { newestVersionOf } from '../../routing/machines.ts'
+import type { GroupBackup, Manifest } from './manifest.ts'
 
 export function appliedOf({ group, applied }: GroupBackup): AppliedRecord {
   try {

@@ -1,9 +1,9 @@
 /** Decides which histories in a backup location have been superseded (docs/internals/design/backups.md#succession). */
 
-import type { HistoryParent } from '../../base/history-parent.ts'
-import { Archive, listArchivedClusters } from '../../storage/archive/archive.ts'
-import { byCluster, type StoredBackup } from '../../storage/backup/retention.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
+import type { HistoryParent } from '../../../base/history-parent.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { Archive, listArchivedClusters } from './archive.ts'
+import { byCluster, type StoredBackup } from './retention-rules.ts'
 
 /** Manifests store these texts, so they never change. */
 export const BRANCH_REASONS = {

@@ -1,7 +1,7 @@
 /** Read-only verification of stored backups. */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { StateHash } from '../../base/hash64.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { StateHash } from '../../../base/hash64.ts'
 import { backupError } from '../objects/backup-error.ts'
 import { chunkObject, fetchChunk } from '../objects/chunk.ts'
 import { type RunSource, readList, readState } from '../objects/run-reader.ts'

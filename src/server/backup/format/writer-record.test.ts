@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { readFile } from 'node:fs/promises'
 import { test } from 'node:test'
-import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
+import { createSimObjectStore } from '../../../../sim/object-store/object-store.ts'
 import { frameManifest } from '../objects/manifest-frame.ts'
 import { readWriter, WRITER_OBJECT } from './writer-record.ts'
 
-const FIXTURE = new URL('../../../test/compatibility/fixtures/backup-writer-1/writer', import.meta.url)
+const FIXTURE = new URL('../../../../test/compatibility/fixtures/backup-writer-1/writer', import.meta.url)
 
 test('a writer record of format 1 is read, a corrupt one is unknown, and a newer one is refused', async () => {
   const bucket = createSimObjectStore()

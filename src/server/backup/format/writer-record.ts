@@ -6,11 +6,11 @@
  * returns, even in a store that derives versions from the content.
  */
 import type { Buffer } from 'node:buffer'
-import { StorageError, storageError } from '../../base/errors/errors.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { isCount, isString, nullable, objectWith, oneOf, optional } from '../../base/json/json-shape.ts'
-import type { ObjectStore } from '../../env/object-store.ts'
-import { type Random, randomHex } from '../../env/random.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import { isCount, isString, nullable, objectWith, oneOf, optional } from '../../../base/json/json-shape.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
+import { type Random, randomHex } from '../../../env/random.ts'
 import { backupError } from '../objects/backup-error.ts'
 import { frameManifest, unframeManifest } from '../objects/manifest-frame.ts'
 

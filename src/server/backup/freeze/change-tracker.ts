@@ -5,17 +5,17 @@
  * unless its backup succeeds.
  *
  * Failure model: a restart, a Raft snapshot, a flush of all data or a disk error ends the tracking of a group, and its next backup
- * scans the state. A backup checks the changes against the state hash (storage/backup/write-changes.ts).
+ * scans the state. A backup checks the changes against the state hash (server/backup/create/write-changes.ts).
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { GroupId } from '../../base/ids.ts'
-import type { Write } from '../../base/machine.ts'
-import type { Clock } from '../../env/clock.ts'
-import { decodeApplied } from '../../replica/state/engine-records.ts'
-import type { StateStore } from '../../replica/state/state-store.ts'
-import { ChangedKeys, SpillFiles, type SpillWorld } from '../../storage/backup/changed-keys.ts'
-import type { RunRecord } from '../../storage/objects/run-records.ts'
-import type { FrozenState, LocalState } from './frozen-state.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { Write } from '../../../base/machine.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { decodeApplied } from '../../../replica/state/engine-records.ts'
+import type { StateStore } from '../../../replica/state/state-store.ts'
+import { ChangedKeys, SpillFiles, type SpillWorld } from '../create/changed-keys.ts'
+import type { RunRecord } from '../objects/run-records.ts'
+import type { FrozenState, LocalState } from './frozen-replica.ts'
 
 /** The keys of all groups together may take this much memory, and this share of the node's limit. */
 const BYTES_MAX = 32 * 1024 * 1024

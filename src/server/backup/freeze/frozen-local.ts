@@ -2,16 +2,16 @@
  * Freezes the local replica's state for a backup. It includes every write acknowledged anywhere in the cluster before
  * the call, because the replica first completes a linearizable read.
  */
-import { storageError } from '../../base/errors/errors.ts'
-import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
-import type { KeyValue } from '../../base/machine.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import type { Failure } from '../../replica/common/outcome.ts'
-import { toReplicaFault } from '../../replica/common/replica-fault.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { bytesOf } from '../../replica/state/engine-fetch.ts'
-import { WholeState } from '../../replica/state/whole-state.ts'
-import type { LocalState } from './frozen-state.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { CONTROL_GROUP, type GroupId } from '../../../base/ids.ts'
+import type { KeyValue } from '../../../base/machine.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { Failure } from '../../../replica/common/outcome.ts'
+import { toReplicaFault } from '../../../replica/common/replica-fault.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { bytesOf } from '../../../replica/state/engine-fetch.ts'
+import { WholeState } from '../../../replica/state/whole-state.ts'
+import type { LocalState } from './frozen-replica.ts'
 
 /** The limit on attempts of the linearizable read, which fails at once while the group has no leader. */
 const READ_ATTEMPTS_MAX = 100

@@ -1,7 +1,7 @@
 /** A group's state at one log index, frozen for a backup by a local or a remote replica. */
-import type { ByteString } from '../../base/bytes.ts'
-import type { KeyValue } from '../../base/machine.ts'
-import type { ChangesSince } from '../../storage/backup/write-group.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { KeyValue } from '../../../base/machine.ts'
+import type { ChangesSince } from '../create/write-group.ts'
 
 /** The caller must close it; until then the engine retains the snapshot's data on disk. */
 export type FrozenState = {

@@ -1,13 +1,13 @@
 /** Freezes group states for backups: any group for a backup that runs here, and local groups for other nodes. */
-import type { CancelSignal } from '../../base/cancellation.ts'
-import type { GroupId } from '../../base/ids.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
+import type { CancelSignal } from '../../../base/cancellation.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
 import type { ChangeTracker } from './change-tracker.ts'
 import { freezeLocal } from './frozen-local.ts'
 import { freezeRemote, type RemoteStateWorld } from './frozen-remote.ts'
-import type { FrozenState, LocalState } from './frozen-state.ts'
+import type { FrozenState, LocalState } from './frozen-replica.ts'
 import { StateServer, type StateServerWorld } from './state-server.ts'
 
 export type FreezingWorld = RemoteStateWorld &

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
-import { MalformedBytes } from '../../base/byte-reader.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
 import { decodePages, encodePage } from './state-codec.ts'
 
 const PAGES = [

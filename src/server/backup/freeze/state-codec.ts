@@ -20,9 +20,9 @@
  */
 
 import { Buffer } from 'node:buffer'
-import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
-import { RecordJoiner, type RunRecord, writeRecord } from '../../storage/objects/run-records.ts'
+import { ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
+import { ByteWriter } from '../../../base/byte-writer.ts'
+import { RecordJoiner, type RunRecord, writeRecord } from '../objects/run-records.ts'
 
 export const Step = { freeze: 0, check: 2, close: 3, changes: 4, commit: 5, received: 6 } as const
 

@@ -3,18 +3,18 @@
  * stream, which paces its records and closes it after the idle timeout or when the node stops.
  */
 
-import type { ByteReader } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
-import { storageError, toStorageError } from '../../base/errors/errors.ts'
-import type { GroupId } from '../../base/ids.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import type { ByteStreams } from '../../replica/stream/byte-streams.ts'
-import { GeneratedSource } from '../../replica/stream/generated-source.ts'
-import { writeDone, writeError } from '../../replica/stream/stream-codec.ts'
-import type { ServedStream, StreamSource } from '../../replica/stream/stream-server.ts'
-import type { Respond } from '../../replica/transport/transport.ts'
-import type { RunRecord } from '../../storage/objects/run-records.ts'
-import type { FrozenState } from './frozen-state.ts'
+import type { ByteReader } from '../../../base/byte-reader.ts'
+import type { ByteWriter } from '../../../base/byte-writer.ts'
+import { storageError, toStorageError } from '../../../base/errors/errors.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { ByteStreams } from '../../../replica/stream/byte-streams.ts'
+import { GeneratedSource } from '../../../replica/stream/generated-source.ts'
+import { writeDone, writeError } from '../../../replica/stream/stream-codec.ts'
+import type { ServedStream, StreamSource } from '../../../replica/stream/stream-server.ts'
+import type { Respond } from '../../../replica/transport/transport.ts'
+import type { RunRecord } from '../objects/run-records.ts'
+import type { FrozenState } from './frozen-replica.ts'
 import { contentsOf, encodePage, Step } from './state-codec.ts'
 
 /** The idle timeout. A reader sends a keepalive every 30 seconds. */

@@ -6,22 +6,22 @@
  * proceeds as after a crash.
  */
 
-import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
-import { sleep } from '../../env/clock.ts'
-import { randomHex } from '../../env/random.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { Watermark } from '../../storage/backup/writer-record.ts'
-import type { Archiver, RestorablePoint } from '../archive/archiver.ts'
-import type { BackupService } from '../backup/backup-service.ts'
-import { recoverGroupCommand } from '../backup/restore-node.ts'
-import type { LocalNode } from '../control/local-node.ts'
-import { ROW_ID_GAP } from '../control/skip-ids.ts'
-import { failureError } from '../routing/operation.ts'
-import { submitControl } from '../wiring/submit-control.ts'
-import { writeMarker } from './directory-marker.ts'
-import { joinError, LeaseGate } from './lease-gate.ts'
-import type { Takeover } from './writer-lease.ts'
-import { TAKEOVER_MS, type WriterLease } from './writer-lease.ts'
+import { type StorageError, storageError, toStorageError } from '../../../base/errors/errors.ts'
+import { sleep } from '../../../env/clock.ts'
+import { randomHex } from '../../../env/random.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { ROW_ID_GAP } from '../../../state/machines/skip-ids.ts'
+import type { LocalNode } from '../../control/local-node.ts'
+import { failureError } from '../../routing/operation.ts'
+import { submitControl } from '../../routing/submit-control.ts'
+import type { Watermark } from '../format/writer-record.ts'
+import { joinError, LeaseGate } from '../lease/lease-gate.ts'
+import type { Takeover } from '../lease/writer-lease.ts'
+import { TAKEOVER_MS, type WriterLease } from '../lease/writer-lease.ts'
+import { writeMarker } from '../restore/directory-marker.ts'
+import { recoverGroupCommand } from '../restore/restore-node.ts'
+import type { Archiver, RestorablePoint } from '../service/archiver.ts'
+import type { BackupService } from '../service/backup-service.ts'
 
 const GROUP_POLL_MS = 2
 const RETRY_MS = 100

@@ -4,22 +4,23 @@
  * Failure model: a node that is refused after it has taken the lease leaves the location without a writer. These checks therefore run before
  * the request for the lease, although the node repeats some of them when it starts.
  */
-import { ACCESS_KEY, decodeAccess } from '../../auth/access-machine.ts'
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { Disk } from '../../env/disk.ts'
-import { readRestoredRecord } from '../../replica/lifecycle/restore-group.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import type { WriterRecord } from '../../storage/backup/writer-record.ts'
-import { backupError } from '../../storage/objects/backup-error.ts'
+
+import { CONTROL_GROUP } from '../../../base/ids.ts'
+import type { Disk } from '../../../env/disk.ts'
+import { readRestoredRecord } from '../../../replica/lifecycle/restore-group.ts'
+import { ACCESS_KEY, decodeAccess } from '../../../state/auth/access-machine.ts'
 import {
   BACKUP_KEY_REQUIRED_FILE,
   PASSWORD_REQUIRED_FILE,
   type PasswordOptions,
   passwordMissingError,
   servesWithoutPassword,
-} from '../access/required-secrets.ts'
-import { assertKeyNotMissing } from '../backup/backup-options.ts'
-import type { RestoredState } from '../backup/restored-state.ts'
+} from '../../control/access/required-secrets.ts'
+import type { Manifest } from '../format/manifest.ts'
+import type { WriterRecord } from '../format/writer-record.ts'
+import { backupError } from '../objects/backup-error.ts'
+import type { RestoredState } from '../restore/restored-state.ts'
+import { assertKeyNotMissing } from '../service/backup-options.ts'
 import type { RestoreInput } from './staged-restore.ts'
 
 export type StartSecrets = Pick<RestoreInput, 'source' | 'previousKey'> & {

@@ -6,20 +6,18 @@
  * and does not disturb a running instance. After a later failure the lease expires, and the next start begins again.
  */
 
-import { storageError } from '../../base/errors/errors.ts'
-import type { HistoryParent } from '../../base/history-parent.ts'
-import type { NodeId } from '../../base/ids.ts'
-import type { Disk } from '../../env/disk.ts'
-import { randomHex } from '../../env/random.ts'
-import { JobLease } from '../../storage/backup/job-lease.ts'
-import { manifestsOf } from '../../storage/backup/retention.ts'
-import { readWriter, type WriterRecord } from '../../storage/backup/writer-record.ts'
-import { readIdentity, refuseUnlessEmpty } from '../../storage/identity.ts'
-import { readHistoryId, writeParent } from '../backup/backup-history-owner.ts'
-import { assertFit } from '../backup/backup-service.ts'
-import { beginRestore, finishRestore, finishResume, type RestoreWorld } from '../backup/restore-node.ts'
-import { linkGeneration } from '../backup/succession.ts'
-import { type DirectoryMarker, readMarker, wasLastHolder, writeMarker } from './directory-marker.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import type { HistoryParent } from '../../../base/history-parent.ts'
+import type { NodeId } from '../../../base/ids.ts'
+import type { Disk } from '../../../env/disk.ts'
+import { randomHex } from '../../../env/random.ts'
+import { readIdentity, refuseUnlessEmpty } from '../../../storage/identity.ts'
+import { manifestsOf } from '../format/retention-rules.ts'
+import { linkGeneration } from '../format/succession.ts'
+import { readWriter, type WriterRecord } from '../format/writer-record.ts'
+import { JobLease } from '../lease/job-lease.ts'
+import { type LeaseWorld, type Takeover, WriterLease } from '../lease/writer-lease.ts'
+import { type DirectoryMarker, readMarker, wasLastHolder, writeMarker } from '../restore/directory-marker.ts'
 import {
   chooseHistory,
   findLoss,
@@ -28,7 +26,10 @@ import {
   planNewest,
   readLocation,
   watermarkOf,
-} from './newest-state.ts'
+} from '../restore/newest-state.ts'
+import { beginRestore, finishRestore, finishResume, type RestoreWorld } from '../restore/restore-node.ts'
+import { readHistoryId, writeParent } from '../service/backup-history-owner.ts'
+import { assertFit } from '../service/backup-service.ts'
 import { type RestoreInput, StagedRestore } from './staged-restore.ts'
 import {
   checkKeptDirectory,
@@ -37,7 +38,6 @@ import {
   passwordRequirement,
   type StartSecrets,
 } from './start-secrets.ts'
-import { type LeaseWorld, type Takeover, WriterLease } from './writer-lease.ts'
 
 /** The restore asks for the lease once it is at most this many archive objects behind, or after `CATCH_UPS_MAX` attempts to get there. */
 const LAG_OBJECTS_MAX = 2

@@ -2,8 +2,8 @@
  * Keeps an instance that has lost the writer's lease from changing its object stores. Its successor continues the same cluster, so a late
  * manifest or deletion would affect the successor's backups and snapshots.
  */
-import type { ObjectStore, ObjectStores } from '../../env/object-store.ts'
-import { windowsOf } from '../../storage/objects/pipelining.ts'
+import type { ObjectStore, ObjectStores } from '../../../env/object-store.ts'
+import { windowsOf } from '../../../env/pipelining.ts'
 import type { WriterLease } from './writer-lease.ts'
 
 /** The chunks of runs are named by their content, and mean nothing without a manifest. They need no check. */

@@ -6,11 +6,11 @@
  * over. Conditional writes on the object's version decide between concurrent attempts.
  */
 import { Buffer } from 'node:buffer'
-import { StorageError, storageError } from '../../base/errors/errors.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { ObjectStore, PutCondition } from '../../env/object-store.ts'
-import type { Random } from '../../env/random.ts'
-import { makeRunId } from './backup-name.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { ObjectStore, PutCondition } from '../../../env/object-store.ts'
+import type { Random } from '../../../env/random.ts'
+import { makeRunId } from '../format/backup-name.ts'
 
 const JOB = 'job'
 const RENEW_MS = 60_000

@@ -3,11 +3,11 @@
  *
  * It checks each write twice: before the write enters the log, and before its reply leaves. The process can stall in between.
  */
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Failure, Responder } from '../../replica/common/outcome.ts'
-import type { WriteGate } from '../../replica/common/write-gate.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import { CONTROL_GROUP, type GroupId } from '../../../base/ids.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Failure, Responder } from '../../../replica/common/outcome.ts'
+import type { WriteGate } from '../../../replica/common/write-gate.ts'
 import type { WriterLease } from './writer-lease.ts'
 
 /** Writes pause once the last restore point is older than `archive-interval` by this much. That bounds the loss in a crash. */

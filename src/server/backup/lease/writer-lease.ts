@@ -7,18 +7,18 @@
  * Failure model: each side measures a duration on its own clock, so the clocks need not agree. After a failed write the outcome is
  * unknown, and the next read of the record decides it.
  */
-import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
-import { type Clock, sleep, type Timer } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { ObjectStore } from '../../env/object-store.ts'
-import { type Random, randomHex } from '../../env/random.ts'
+import { type StorageError, storageError, toStorageError } from '../../../base/errors/errors.ts'
+import { type Clock, sleep, type Timer } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
+import { type Random, randomHex } from '../../../env/random.ts'
 import {
   isContended,
   readWriter,
   replaceWriter,
   WRITER_OBJECT,
   type WriterRecord,
-} from '../../storage/backup/writer-record.ts'
+} from '../format/writer-record.ts'
 
 /** The lease lasts this long from the start of the request that renewed it. */
 export const LEASE_MS = 6_000

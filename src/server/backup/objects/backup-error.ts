@@ -1,5 +1,5 @@
 /** Errors about a backup. Each names the affected backup or object. */
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
 
 export const backupError = {
   damaged(location: string, name: string, detail: string, cause?: unknown): StorageError {

@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { sha256Hex } from '../../base/checksum.ts'
-import { StorageError } from '../../base/errors/errors.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import type { Compression } from '../../env/compression.ts'
-import type { ObjectStore } from '../../env/object-store.ts'
+import { sha256Hex } from '../../../base/checksum.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import type { Compression } from '../../../env/compression.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
 import { backupError } from './backup-error.ts'
 import { type BackupKey, NONCE_BYTES, TAG_BYTES } from './backup-key.ts'
 

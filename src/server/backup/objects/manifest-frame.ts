@@ -1,6 +1,6 @@
 /** The framing of backup and snapshot manifests: one line of ASCII JSON, its SHA-256, and an HMAC if there is a key. */
 import { Buffer } from 'node:buffer'
-import { sha256Hex } from '../../base/checksum.ts'
+import { sha256Hex } from '../../../base/checksum.ts'
 import type { BackupKey } from './backup-key.ts'
 
 const FRAME = /^(\{[^\n]*\}\n)sha256 ([0-9a-f]{64})\n(?:hmac ([0-9a-f]{64})\n)?$/

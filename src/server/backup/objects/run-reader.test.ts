@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SYNC_COMPRESSION } from '../../../sim/backup/sync-compression.ts'
-import { createSimObjectStore } from '../../../sim/object-store/object-store.ts'
+import { SYNC_COMPRESSION } from '../../../../sim/backup/sync-compression.ts'
+import { createSimObjectStore } from '../../../../sim/object-store/object-store.ts'
 import { readRun } from './run-reader.ts'
 import { RunWriter } from './run-writer.ts'
 

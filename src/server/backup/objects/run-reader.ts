@@ -5,13 +5,13 @@
  * object.
  */
 import { Buffer } from 'node:buffer'
-import { ByteReader } from '../../base/byte-reader.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import type { KeyValue } from '../../base/machine.ts'
-import type { ObjectStore } from '../../env/object-store.ts'
+import { ByteReader } from '../../../base/byte-reader.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { KeyValue } from '../../../base/machine.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
+import { type Ahead, readInOrder, transferEach, windowsOf } from '../../../env/pipelining.ts'
 import { backupError } from './backup-error.ts'
 import { type ChunkCodec, type ChunkName, chunkObject, fetchChunk, readChunk } from './chunk.ts'
-import { type Ahead, readInOrder, transferEach, windowsOf } from './pipelining.ts'
 import type { Run } from './run-records.ts'
 import { RecordJoiner, type RunRecord } from './run-records.ts'
 

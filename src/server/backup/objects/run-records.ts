@@ -1,9 +1,9 @@
 /** The encoding of records within the chunks of a run (docs/internals/formats/backup.md). */
 
-import type { ByteReader } from '../../base/byte-reader.ts'
-import { MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteReader } from '../../../base/byte-reader.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteWriter } from '../../../base/byte-writer.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 
 export type Run = {
   readonly id: string

@@ -7,12 +7,12 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { ByteWriter } from '../../base/byte-writer.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { type StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
-import type { ObjectStore } from '../../env/object-store.ts'
+import { ByteWriter } from '../../../base/byte-writer.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type StorageError, storageError, toStorageError } from '../../../base/errors/errors.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
+import { windowsOf } from '../../../env/pipelining.ts'
 import { type Chunk, type ChunkCodec, type ChunkName, chunkObject, packChunk } from './chunk.ts'
-import { windowsOf } from './pipelining.ts'
 import type { Run } from './run-records.ts'
 import { writePart, writeRecord } from './run-records.ts'
 

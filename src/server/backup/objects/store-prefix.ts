@@ -1,6 +1,11 @@
 /** Access to the part of an object store below a prefix. */
-import { type ListPage, OBJECT_LIST_MAX, type ObjectInfo, type ObjectStore } from '../../env/object-store.ts'
-import { windowsOf } from './pipelining.ts'
+import {
+  type ListPage,
+  OBJECT_LIST_MAX,
+  type ObjectInfo,
+  type ObjectStore,
+} from '../../../env/object-store.ts'
+import { windowsOf } from '../../../env/pipelining.ts'
 
 /** All objects whose names start with `prefix` and follow `after`, in order. */
 export async function* objectsUnder(

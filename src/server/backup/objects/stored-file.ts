@@ -3,7 +3,7 @@
  * is compressed, encrypted and verified like any other run.
  */
 import { Buffer } from 'node:buffer'
-import { bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
+import { bufferToBytes, bytesToBuffer } from '../../../base/bytes.ts'
 import { type RunSource, readRun } from './run-reader.ts'
 import type { Run } from './run-records.ts'
 import { RunWriter, type RunWriterOptions } from './run-writer.ts'

@@ -1,26 +1,26 @@
 /** Reads collections out of a backup, fetching only the chunks that hold them. */
 
-import { slotOfShard } from '../../base/buckets.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { KeyValue } from '../../base/machine.ts'
-import { decodeCatalog, groupOfSlot } from '../../cluster/catalog.ts'
-import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
-import { CATALOG_RANGE, decodeCollections } from '../../collections/catalog/catalog-records.ts'
-import type { Collections } from '../../collections/catalog/collections.ts'
+import { slotOfShard } from '../../../base/buckets.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { CONTROL_GROUP } from '../../../base/ids.ts'
+import type { KeyValue } from '../../../base/machine.ts'
+import { decodeCatalog, groupOfSlot } from '../../../state/cluster/catalog.ts'
+import { CATALOG_KEY } from '../../../state/cluster/cluster-machine.ts'
+import { shardPrefix } from '../../../state/keys/record-keys.ts'
+import { CATALOG_RANGE, decodeCollections } from '../../../state/tables/catalog/catalog-records.ts'
+import type { Collections } from '../../../state/tables/catalog/collections.ts'
 import {
   batchKey,
   EMPTY_HEAD,
   HEAD_KEY,
   parseHead,
   type ShardHead,
-} from '../../collections/shard/shard-records.ts'
-import { shardPrefix } from '../../kv/record-keys.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { type RunSource, readState } from '../../storage/objects/run-reader.ts'
-import type { Run } from '../../storage/objects/run-records.ts'
-import { refuseNewerBackup } from './saved-state.ts'
+} from '../../../state/tables/shard/shard-records.ts'
+import type { Manifest } from '../format/manifest.ts'
+import { refuseNewerBackup } from '../format/saved-state.ts'
+import { type RunSource, readState } from '../objects/run-reader.ts'
+import type { Run } from '../objects/run-records.ts'
 
 /** The outbox belongs to the buckets, so neither a restore of the keys nor that of a sharded table copies it. */
 export const OUTBOX_OMITTED =

@@ -4,9 +4,9 @@
  * A restore finds its time by binary search, which needs ascending times. The archiver therefore marks each jump, and a restore
  * searches one span between two jumps at a time.
  */
-import { STEP_TOLERANCE_MS } from '../../replica/transport/logical-clock.ts'
-import type { Archive, Bounds } from '../../storage/archive/archive.ts'
-import type { ArchiveHeader, StoredHeader } from '../../storage/archive/archive-object.ts'
+import { STEP_TOLERANCE_MS } from '../../../replica/transport/logical-clock.ts'
+import type { Archive, Bounds } from '../format/archive.ts'
+import type { ArchiveHeader, StoredHeader } from '../format/archive-object.ts'
 
 /** The reason of a chain that begins because the previous one starts in the future. Archives store this text. */
 export const CLOCK_SET_BACK_REASON = 'the clock was set back'

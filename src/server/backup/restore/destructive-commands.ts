@@ -1,19 +1,19 @@
 /** Classifies archived commands. An entry holds a request, so a command that is listed here may have been refused. */
 
 import { Buffer } from 'node:buffer'
-import { isAccessCommand } from '../../auth/access-machine.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import { type Entry, EntryKind } from '../../base/log-entry.ts'
-import { encodeRecordBatch } from '../../collections/record-batch.ts'
-import { ShardStep } from '../../collections/shard/execute-shard.ts'
-import { parseShardId } from '../../collections/shard/shard-records.ts'
-import type { KvCommand, ShardCommand } from '../../kv/command.ts'
-import { decodeCommand } from '../../kv/command-codec.ts'
-import { withoutSlots } from '../../kv/slots/out-of-scope.ts'
-import { decodePayload, payloadTimeMs } from '../../replica/log/entry-payload.ts'
-import type { GroupLog } from '../../storage/archive/archive-body.ts'
-import { type ControlCommand, createControlMachine } from '../control/control-machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { CONTROL_GROUP } from '../../../base/ids.ts'
+import { type Entry, EntryKind } from '../../../base/log-entry.ts'
+import { decodePayload, payloadTimeMs } from '../../../replica/log/entry-payload.ts'
+import { isAccessCommand } from '../../../state/auth/access-machine.ts'
+import type { KvCommand, ShardCommand } from '../../../state/keys/command.ts'
+import { decodeCommand } from '../../../state/keys/command-codec.ts'
+import { withoutSlots } from '../../../state/keys/slots/out-of-scope.ts'
+import { type ControlCommand, createControlMachine } from '../../../state/machines/control-machine.ts'
+import { encodeRecordBatch } from '../../../state/tables/record-batch.ts'
+import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
+import type { GroupLog } from '../format/archive-body.ts'
 
 const CONTROL_MACHINE = createControlMachine()
 /**

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { createNodeDisk } from '../../env-node/files/node-disk.ts'
+import { createNodeDisk } from '../../../env-node/files/node-disk.ts'
 import { readMarker } from './directory-marker.ts'
 
-const FIXTURE = new URL('../../../test/compatibility/fixtures/backup-writer-1', import.meta.url)
+const FIXTURE = new URL('../../../../test/compatibility/fixtures/backup-writer-1', import.meta.url)
 
 test('a marker of format 1 is read, but only for its own location', async (t) => {
   const disk = createNodeDisk({ directory: fileURLToPath(FIXTURE) })

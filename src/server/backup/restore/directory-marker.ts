@@ -4,14 +4,14 @@
  *
  * Failure model: a directory whose marker is missing or torn never counts as the lease holder's, so it is not served by mistake.
  */
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { isCount, isString, objectWith, optional } from '../../base/json/json-shape.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Logger } from '../../env/logger.ts'
-import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
-import { readWriter, type WriterRecord } from '../../storage/backup/writer-record.ts'
-import { WRITER_MARKER_FILE } from '../../storage/identity.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import { isCount, isString, objectWith, optional } from '../../../base/json/json-shape.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { readAdvice, writeAdvice } from '../../../storage/advice-file.ts'
+import { WRITER_MARKER_FILE } from '../../../storage/identity.ts'
+import { readWriter, type WriterRecord } from '../format/writer-record.ts'
+import type { RunSource } from '../objects/run-reader.ts'
 
 export type DirectoryMarker = {
   readonly location: string

@@ -2,13 +2,13 @@
  * Detects damage that a restore plan passes over. Planning skips unreadable objects, so that an operator can restore what is left.
  * A restore that nobody watches must not return an older state instead of the newest.
  */
-import type { StorageError } from '../../base/errors/errors.ts'
-import { Archive } from '../../storage/archive/archive.ts'
-import { manifestObject } from '../../storage/backup/backup-objects.ts'
-import { manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
-import { backupError } from '../../storage/objects/backup-error.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { basesOf, firstNeeded, type RestorePlan } from '../archive/replay-plan.ts'
+import type { StorageError } from '../../../base/errors/errors.ts'
+import { Archive } from '../format/archive.ts'
+import { manifestObject } from '../format/backup-objects.ts'
+import { manifestsOf, type StoredBackup } from '../format/retention-rules.ts'
+import { backupError } from '../objects/backup-error.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { basesOf, firstNeeded, type RestorePlan } from './replay-plan.ts'
 
 /** One error for each backup dated from `sinceMs` on whose manifest is unreadable. */
 export function findUnreadableManifests(

@@ -1,11 +1,11 @@
 /** Chooses the backup of one history that a restore loads, and the part of the archive to replay on it. */
-import { Archive } from '../../storage/archive/archive.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { damageByBackup, NO_PROOF, readProof } from '../../storage/backup/proof-record.ts'
-import { manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { planReplay, planRestore, type RestorePlan } from '../archive/replay-plan.ts'
-import { newestBackup } from './backup-order.ts'
+import { Archive } from '../format/archive.ts'
+import { newestBackup } from '../format/backup-order.ts'
+import type { Manifest } from '../format/manifest.ts'
+import { damageByBackup, NO_PROOF, readProof } from '../format/proof-record.ts'
+import { manifestsOf, type StoredBackup } from '../format/retention-rules.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { planReplay, planRestore, type RestorePlan } from './replay-plan.ts'
 
 type Target = {
   readonly ignoreClockSkew?: boolean | undefined

@@ -1,14 +1,14 @@
 /** Chooses the backup and the archive objects that restore a cluster to a given time (docs/internals/design/log-archive.md). */
 
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import { entryTimeMs, isCheckPayload } from '../../replica/log/entry-payload.ts'
-import { TOLERANCE_MS } from '../../replica/transport/cluster-clock.ts'
-import type { Archive, Bounds } from '../../storage/archive/archive.ts'
-import type { ArchiveHeader, StoredHeader } from '../../storage/archive/archive-object.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { newestBackup } from '../backup/backup-order.ts'
-import { appliedOf } from '../backup/saved-state.ts'
-import { latestSafeTimeMs, type StampedEntry } from '../cut/clock-skew.ts'
+import { CONTROL_GROUP } from '../../../base/ids.ts'
+import { entryTimeMs, isCheckPayload } from '../../../replica/log/entry-payload.ts'
+import { TOLERANCE_MS } from '../../../replica/transport/cluster-clock.ts'
+import { latestSafeTimeMs, type StampedEntry } from '../../routing/cut/clock-skew.ts'
+import type { Archive, Bounds } from '../format/archive.ts'
+import type { ArchiveHeader, StoredHeader } from '../format/archive-object.ts'
+import { newestBackup } from '../format/backup-order.ts'
+import type { Manifest } from '../format/manifest.ts'
+import { appliedOf } from '../format/saved-state.ts'
 import {
   CLOCK_SET_BACK_REASON,
   type ClockSpan,

@@ -1,7 +1,7 @@
 /** The periods that a cluster can be restored to, and the destructive commands in them. */
-import type { Archive, Bounds } from '../../storage/archive/archive.ts'
-import type { StoredHeader } from '../../storage/archive/archive-object.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
+import type { Archive, Bounds } from '../format/archive.ts'
+import type { StoredHeader } from '../format/archive-object.ts'
+import type { Manifest } from '../format/manifest.ts'
 import { type DestructiveCommand, findDestructive } from './destructive-commands.ts'
 import { basesOf, firstNeeded, isBaseOf } from './replay-plan.ts'
 

@@ -6,32 +6,41 @@
  */
 
 import assert from 'node:assert/strict'
-import { CONTROL_GROUP, makeReplicaId, type NodeId, type ReplicaId } from '../../base/ids.ts'
-import { META_PARTITION } from '../../base/machine.ts'
-import { decodeCatalog, encodeCatalog, type NodeRecord, rebootstrapCatalog } from '../../cluster/catalog.ts'
-import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
-import { COLLECTIONS_KEY } from '../../collections/catalog/catalog-records.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Engine, EngineStore } from '../../env/engine.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { Random } from '../../env/random.ts'
-import { readU64, u64Bytes, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
-import type { RecoverGroup } from '../../kv/slots/recover-group.ts'
-import type { Membership } from '../../raft/membership.ts'
-import { adoptGroup, type RecordChange, readRestoredRecord } from '../../replica/lifecycle/restore-group.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { type Identity, RESTORING_FILE, writeIdentity } from '../../storage/identity.ts'
-import { LOG_DIRECTORY, openSharedLog } from '../../storage/log/open-shared-log.ts'
-import type { LogRecord, SharedLog } from '../../storage/log/shared-log.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { beginRestoredIdentity, finishRestoredIdentity } from '../../storage/restored-identity.ts'
-import type { ReplayPlan } from '../archive/replay-plan.ts'
-import { skipRowIds } from '../control/skip-ids.ts'
-import { markRestored } from '../handover/directory-marker.ts'
-import { partitionerOf } from '../machines.ts'
+import { CONTROL_GROUP, makeReplicaId, type NodeId, type ReplicaId } from '../../../base/ids.ts'
+import { META_PARTITION } from '../../../base/machine.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Engine, EngineStore } from '../../../env/engine.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
+import type { Membership } from '../../../raft/membership.ts'
+import {
+  adoptGroup,
+  type RecordChange,
+  readRestoredRecord,
+} from '../../../replica/lifecycle/restore-group.ts'
+import {
+  decodeCatalog,
+  encodeCatalog,
+  type NodeRecord,
+  rebootstrapCatalog,
+} from '../../../state/cluster/catalog.ts'
+import { CATALOG_KEY } from '../../../state/cluster/cluster-machine.ts'
+import { readU64, u64Bytes, VERSION_COUNTER_KEY } from '../../../state/keys/record-keys.ts'
+import type { RecoverGroup } from '../../../state/keys/slots/recover-group.ts'
+import { skipRowIds } from '../../../state/machines/skip-ids.ts'
+import { COLLECTIONS_KEY } from '../../../state/tables/catalog/catalog-records.ts'
+import { type Identity, RESTORING_FILE, writeIdentity } from '../../../storage/identity.ts'
+import { LOG_DIRECTORY, openSharedLog } from '../../../storage/log/open-shared-log.ts'
+import type { LogRecord, SharedLog } from '../../../storage/log/shared-log.ts'
+import { beginRestoredIdentity, finishRestoredIdentity } from '../../../storage/restored-identity.ts'
+import { partitionerOf } from '../../routing/machines.ts'
+import type { Manifest } from '../format/manifest.ts'
+import { refuseNewerBackup } from '../format/saved-state.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { markRestored } from './directory-marker.ts'
+import type { ReplayPlan } from './replay-plan.ts'
 import { RestoredState, type RestoreProgress } from './restored-state.ts'
-import { refuseNewerBackup } from './saved-state.ts'
 
 const BOOTSTRAP_REPLICA = makeReplicaId(1)
 /** Exceeds the sustained write rate of a group, and keeps revisions below 2^53 until the year 2255. */

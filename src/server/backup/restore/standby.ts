@@ -4,20 +4,20 @@
  * Failure model: a failed `catchUp` can be repeated. If it left an object partly applied, the next one starts from a backup.
  */
 
-import { StorageError, storageError } from '../../base/errors/errors.ts'
-import { Archive } from '../../storage/archive/archive.ts'
-import { type StoredHeader, sequenceOf } from '../../storage/archive/archive-object.ts'
-import { listBackups, manifestObject, readManifest } from '../../storage/backup/backup-objects.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { checkKey } from '../../storage/backup/manifest.ts'
-import { type Damage, damageByBackup, damageOf, NO_PROOF } from '../../storage/backup/proof-record.ts'
-import { manifestsOf } from '../../storage/backup/retention.ts'
-import { type RunSource, verifyRuns } from '../../storage/objects/run-reader.ts'
-import { newestBackup } from '../backup/backup-order.ts'
-import type { RestoredState } from '../backup/restored-state.ts'
-import { refuseNewerBackup } from '../backup/saved-state.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { Archive } from '../format/archive.ts'
+import { type StoredHeader, sequenceOf } from '../format/archive-object.ts'
+import { listBackups, manifestObject, readManifest } from '../format/backup-objects.ts'
+import { newestBackup } from '../format/backup-order.ts'
+import type { Manifest } from '../format/manifest.ts'
+import { checkKey } from '../format/manifest.ts'
+import { type Damage, damageByBackup, damageOf, NO_PROOF } from '../format/proof-record.ts'
+import { manifestsOf } from '../format/retention-rules.ts'
+import { refuseNewerBackup } from '../format/saved-state.ts'
+import { type RunSource, verifyRuns } from '../objects/run-reader.ts'
 import { firstNeeded, isBaseOf, lacksCut, planReplay, planRestore } from './replay-plan.ts'
 import { listPeriods } from './restorable-periods.ts'
+import type { RestoredState } from './restored-state.ts'
 
 /**
  * The number of existence checks for new objects before the standby lists the archive instead. Object stores charge about

@@ -1,19 +1,14 @@
 /** Deletes the archive objects that no retained backup needs. Oldest first, so an interruption leaves no hole. */
 
-import { OBJECT_LIST_MAX, type ObjectStore } from '../../env/object-store.ts'
-import { Archive } from '../../storage/archive/archive.ts'
-import {
-  archiveObject,
-  archivePrefix,
-  overflowPrefix,
-  sequenceOf,
-} from '../../storage/archive/archive-object.ts'
-import { BoundHints } from '../../storage/archive/bound-hints.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { deleteUnder, objectsUnder } from '../../storage/objects/store-prefix.ts'
-import { isBackdated } from '../backup/backup-order.ts'
-import { firstNeeded } from './replay-plan.ts'
+import { OBJECT_LIST_MAX, type ObjectStore } from '../../../env/object-store.ts'
+import { Archive } from '../format/archive.ts'
+import { archiveObject, archivePrefix, overflowPrefix, sequenceOf } from '../format/archive-object.ts'
+import { isBackdated } from '../format/backup-order.ts'
+import { BoundHints } from '../format/bound-hints.ts'
+import type { Manifest } from '../format/manifest.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { deleteUnder, objectsUnder } from '../objects/store-prefix.ts'
+import { firstNeeded } from '../restore/replay-plan.ts'
 
 /** Temporary backups from which a running cluster restores a collection. */
 export const STAGED_RESTORES = 'restores/'

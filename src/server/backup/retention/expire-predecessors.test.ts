@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { BackupWorkload } from '../../../sim/backup/backup-workload.ts'
-import type { HistoryParent } from '../../base/history-parent.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { recordFindings, runSubject } from '../../storage/backup/proof-record.ts'
+import { BackupWorkload } from '../../../../sim/backup/backup-workload.ts'
+import type { HistoryParent } from '../../../base/history-parent.ts'
+import type { Manifest } from '../format/manifest.ts'
+import { recordFindings, runSubject } from '../format/proof-record.ts'
+import { BRANCH_REASONS } from '../format/succession.ts'
 import { expirePredecessors } from './expire-predecessors.ts'
-import { BRANCH_REASONS } from './succession.ts'
 
 const KEEP_MS = 86_400_000
 

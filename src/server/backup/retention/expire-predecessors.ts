@@ -5,10 +5,10 @@
  * histories therefore have the same head, and the next call continues. The next backup collects the runs.
  */
 
-import { Archive } from '../../storage/archive/archive.ts'
-import { archiveObject } from '../../storage/archive/archive-object.ts'
-import { removeBackups } from '../../storage/backup/backup-objects.ts'
-import { markDamaged, readProof } from '../../storage/backup/proof-record.ts'
+import { Archive } from '../format/archive.ts'
+import { archiveObject } from '../format/archive-object.ts'
+import { removeBackups } from '../format/backup-objects.ts'
+import { markDamaged, readProof } from '../format/proof-record.ts'
 import {
   byCluster,
   chooseExpired,
@@ -16,9 +16,7 @@ import {
   manifestsOf,
   type StoredBackup,
   UNRECORDED_KEEP_MS,
-} from '../../storage/backup/retention.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { deleteArchive, expireArchive } from '../archive/expire-archive.ts'
+} from '../format/retention-rules.ts'
 import {
   ancestryOf,
   BRANCH_REASONS,
@@ -27,7 +25,9 @@ import {
   headsOf,
   isReplacedBy,
   readFamily,
-} from './succession.ts'
+} from '../format/succession.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { deleteArchive, expireArchive } from './expire-archive.ts'
 
 type Retention = { readonly nowMs: number; readonly keepMs: number }
 

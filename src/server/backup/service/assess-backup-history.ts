@@ -1,8 +1,9 @@
 /** Derives the state of one history's proof from the store. The control leader and `backup list` report the same result. */
-import { Archive, type Bounds } from '../../storage/archive/archive.ts'
-import { sequenceOf } from '../../storage/archive/archive-object.ts'
-import { manifestObject } from '../../storage/backup/backup-objects.ts'
-import { indexFilesOf, type Manifest } from '../../storage/backup/manifest.ts'
+import { Archive, type Bounds } from '../format/archive.ts'
+import { sequenceOf } from '../format/archive-object.ts'
+import { manifestObject } from '../format/backup-objects.ts'
+import { newestBackup } from '../format/backup-order.ts'
+import { indexFilesOf, type Manifest } from '../format/manifest.ts'
 import {
   archiveSubject,
   type Damage,
@@ -12,11 +13,10 @@ import {
   provenMsOf,
   runSubject,
   subjectOf,
-} from '../../storage/backup/proof-record.ts'
-import { manifestsOf, type StoredBackup } from '../../storage/backup/retention.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { firstNeeded, isInChain } from '../archive/replay-plan.ts'
-import { newestBackup } from './backup-order.ts'
+} from '../format/proof-record.ts'
+import { manifestsOf, type StoredBackup } from '../format/retention-rules.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { firstNeeded, isInChain } from '../restore/replay-plan.ts'
 
 export type Assessment = {
   readonly newest: Manifest

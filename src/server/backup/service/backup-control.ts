@@ -1,8 +1,8 @@
 /** Implements HOLDFAST.BACKUP on a node. */
-import { redisErrorLine } from '../../base/errors/error-edges.ts'
-import { storageError, toStorageError } from '../../base/errors/errors.ts'
-import { error } from '../../kv/reply.ts'
-import type { BackupControl } from '../../redis/server-facts.ts'
+import { redisErrorLine } from '../../../base/errors/error-edges.ts'
+import { storageError, toStorageError } from '../../../base/errors/errors.ts'
+import type { BackupControl } from '../../../redis/server-facts.ts'
+import { error } from '../../../state/keys/reply.ts'
 import type { BackupService } from './backup-service.ts'
 
 export function backupControl(service: BackupService | null): BackupControl {

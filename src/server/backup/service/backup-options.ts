@@ -1,12 +1,12 @@
 /** The options and dependencies that a node needs for backups. */
 
-import type { Compression } from '../../env/compression.ts'
-import type { ObjectStores } from '../../env/object-store.ts'
-import type { StoredHeader } from '../../storage/archive/archive-object.ts'
-import type { Verification } from '../../storage/backup/manifest.ts'
-import { backupError } from '../../storage/objects/backup-error.ts'
-import type { BackupKey } from '../../storage/objects/backup-key.ts'
-import type { Takeover } from '../handover/writer-lease.ts'
+import type { Compression } from '../../../env/compression.ts'
+import type { ObjectStores } from '../../../env/object-store.ts'
+import type { StoredHeader } from '../format/archive-object.ts'
+import type { Verification } from '../format/manifest.ts'
+import type { Takeover } from '../lease/writer-lease.ts'
+import { backupError } from '../objects/backup-error.ts'
+import type { BackupKey } from '../objects/backup-key.ts'
 
 /** The dependencies of backups, in addition to a node's `World`. */
 export type BackupWorld = {

@@ -1,14 +1,14 @@
 /** The cost and the pace of scheduled backups, on simulated nodes. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { SharedStore, statusOf } from '../../../sim/backup/shared-store.ts'
-import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
-import { sleep } from '../../env/clock.ts'
-import { partitionOf } from '../../kv/record-keys.ts'
-import { WholeState } from '../../replica/state/whole-state.ts'
-import { verifyState } from '../../storage/backup/verify-backup.ts'
-import { readState } from '../../storage/objects/run-reader.ts'
-import { examineBackups } from '../diagnosis/examine-backups.ts'
+import { SharedStore, statusOf } from '../../../../sim/backup/shared-store.ts'
+import { connectScenarioClient } from '../../../../sim/cluster/scenario-client.ts'
+import { sleep } from '../../../env/clock.ts'
+import { WholeState } from '../../../replica/state/whole-state.ts'
+import { partitionOf } from '../../../state/keys/record-keys.ts'
+import { examineBackups } from '../../monitoring/diagnosis/examine-backups.ts'
+import { verifyState } from '../format/verify-backup.ts'
+import { readState } from '../objects/run-reader.ts'
 
 test('a backup reads only the changed records, and scans after a restart', async (t) => {
   const shared = new SharedStore()

@@ -1,8 +1,8 @@
 /** A node's backup status as plain data, for `/status`, HOLDFAST.BACKUP STATUS and the metrics. */
 
-import type { HistoryParent } from '../../base/history-parent.ts'
-import type { Damage } from '../../storage/backup/proof-record.ts'
+import type { HistoryParent } from '../../../base/history-parent.ts'
 import type { ArchiveStatus } from '../archive/archive-status.ts'
+import type { Damage } from '../format/proof-record.ts'
 
 export type BackupStatus = {
   readonly running: RunningBackup | null

@@ -1,14 +1,14 @@
 /** Tracks the backups on which the current chain can be replayed, and starts one if it has none. */
-import { backoff } from '../../base/backoff.ts'
-import type { Clock } from '../../env/clock.ts'
-import { type Archive, CHECKED_OBJECTS_MAX } from '../../storage/archive/archive.ts'
-import type { ArchiveHeader } from '../../storage/archive/archive-object.ts'
-import { listBackups, manifestObject } from '../../storage/backup/backup-objects.ts'
-import type { Manifest } from '../../storage/backup/manifest.ts'
-import { manifestsOf } from '../../storage/backup/retention.ts'
-import type { BackupService } from '../backup/backup-service.ts'
-import type { ArchiveWriter } from './archive-writer.ts'
-import { firstNeeded, isBaseOf, isInChain } from './replay-plan.ts'
+import { backoff } from '../../../base/backoff.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { ArchiveWriter } from '../archive/archive-writer.ts'
+import { type Archive, CHECKED_OBJECTS_MAX } from '../format/archive.ts'
+import type { ArchiveHeader } from '../format/archive-object.ts'
+import { listBackups, manifestObject } from '../format/backup-objects.ts'
+import type { Manifest } from '../format/manifest.ts'
+import { manifestsOf } from '../format/retention-rules.ts'
+import { firstNeeded, isBaseOf, isInChain } from '../restore/replay-plan.ts'
+import type { BackupService } from './backup-service.ts'
 
 const RETRY_MS = 1_000
 const RETRY_MS_MAX = 60_000

@@ -1,5 +1,5 @@
 /** Words a proof's status for `backup status`, `doctor` and the dashboard. */
-import { showAge } from '../../base/display/show-quantity.ts'
+import { showAge } from '../../../base/display/show-quantity.ts'
 import type { ProofStatus } from './backup-status.ts'
 
 /** `unknown`: the store cannot be read. `unverified`: some object has never been read back. */

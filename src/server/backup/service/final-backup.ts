@@ -1,6 +1,7 @@
 /** Stores the last writes of a stopping node in its backup location. */
-import type { Archiver } from '../archive/archiver.ts'
-import type { LocalNode } from '../control/local-node.ts'
+
+import type { LocalNode } from '../../control/local-node.ts'
+import type { Archiver } from './archiver.ts'
 
 type StoppingNode = Pick<LocalNode, 'world'> & {
   readonly options: { readonly drainTimeoutMs: number }

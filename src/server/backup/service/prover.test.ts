@@ -1,16 +1,10 @@
 /** The standing proof on simulated nodes. sim/backup/run-proof.ts covers random damage. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { BackupWorkload } from '../../../sim/backup/backup-workload.ts'
-import { SharedStore, type Site, statusOf } from '../../../sim/backup/shared-store.ts'
-import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
-import {
-  NO_PROOF,
-  PROOF_OBJECT,
-  provenMsOf,
-  recordFindings,
-  subjectOf,
-} from '../../storage/backup/proof-record.ts'
+import { BackupWorkload } from '../../../../sim/backup/backup-workload.ts'
+import { SharedStore, type Site, statusOf } from '../../../../sim/backup/shared-store.ts'
+import { connectScenarioClient } from '../../../../sim/cluster/scenario-client.ts'
+import { NO_PROOF, PROOF_OBJECT, provenMsOf, recordFindings, subjectOf } from '../format/proof-record.ts'
 import { assessHistory } from './assess-backup-history.ts'
 import { readDueObjects } from './read-due-objects.ts'
 

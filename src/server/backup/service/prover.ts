@@ -7,21 +7,21 @@
  * Failure model: it takes no lease and deletes nothing. After a store error it reports the problem and tries again later, while the age
  * of the proof keeps growing. It records its progress every minute, so another leader continues where this one stopped.
  */
-import { toStorageError } from '../../base/errors/errors.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { ObjectStore } from '../../env/object-store.ts'
-import { listBackups, manifestObject } from '../../storage/backup/backup-objects.ts'
-import type { ManifestCache } from '../../storage/backup/manifest-cache.ts'
+import { toStorageError } from '../../../base/errors/errors.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { ObjectStore } from '../../../env/object-store.ts'
+import { listBackups, manifestObject } from '../format/backup-objects.ts'
+import type { ManifestCache } from '../format/manifest-cache.ts'
 import {
   type Findings,
   PROOF_OBJECT,
   type ProofRecord,
   readProof,
   recordFindings,
-} from '../../storage/backup/proof-record.ts'
-import type { RunSource } from '../../storage/objects/run-reader.ts'
-import { findLoss } from '../handover/newest-state.ts'
+} from '../format/proof-record.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { findLoss } from '../restore/newest-state.ts'
 import { type Assessment, assessHistory } from './assess-backup-history.ts'
 import type { BackupOptions, BackupWorld } from './backup-options.ts'
 import type { ProofStatus } from './backup-status.ts'

@@ -1,8 +1,8 @@
 /** Reads the objects of the newest backup, and of the archive after it, whose last reading is too old. It needs no encryption key. */
-import type { Clock } from '../../env/clock.ts'
-import { Archive, type Bounds } from '../../storage/archive/archive.ts'
-import { manifestObject } from '../../storage/backup/backup-objects.ts'
-import { referencedRuns } from '../../storage/backup/manifest.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { Archive, type Bounds } from '../format/archive.ts'
+import { manifestObject } from '../format/backup-objects.ts'
+import { referencedRuns } from '../format/manifest.ts'
 import {
   type Damage,
   damageOf,
@@ -13,9 +13,9 @@ import {
   type Reading,
   readMsOf,
   runSubject,
-} from '../../storage/backup/proof-record.ts'
-import { checkChunks, type RunSource, readList } from '../../storage/objects/run-reader.ts'
-import type { Run } from '../../storage/objects/run-records.ts'
+} from '../format/proof-record.ts'
+import { checkChunks, type RunSource, readList } from '../objects/run-reader.ts'
+import type { Run } from '../objects/run-records.ts'
 import { type Assessment, tailReadMs } from './assess-backup-history.ts'
 
 /** The chunks between two checks of the time. */

@@ -1,10 +1,10 @@
 /** Tests which kinds of corruption stop a node for `restore-on-corruption`, in a simulated cluster. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../sim/cluster/scenario.ts'
-import { createSimCluster } from '../../../sim/cluster/sim-cluster.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { segmentsOf } from '../../../sim/log/segment-files.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import { createSimCluster } from '../../../../sim/cluster/sim-cluster.ts'
+import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
+import { segmentsOf } from '../../../../sim/log/segment-files.ts'
 import { isSoleMember } from './sole-corruption.ts'
 
 const NODE = { failsOnCorruption: true, heartbeatMs: 200, electionTimeoutMs: 1_000 }

@@ -1,13 +1,13 @@
 /** Detects corruption that a single node cannot repair, so that it can fall back to a backup (runtime/restore/backup-fallback.ts). */
 
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import type { Timer } from '../../env/clock.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Logger } from '../../env/logger.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
-import { countKnownMembers } from '../control/known-peers.ts'
-import type { LocalNode } from '../control/local-node.ts'
-import type { StorageStatus } from '../monitoring/storage-status.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import type { Timer } from '../../../env/clock.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import { countKnownMembers } from '../../control/known-peers.ts'
+import type { LocalNode } from '../../control/local-node.ts'
+import type { StorageStatus } from '../../upkeep/storage-status.ts'
 
 const POLL_MS = 500
 

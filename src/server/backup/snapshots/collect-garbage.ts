@@ -9,19 +9,19 @@
  */
 
 import { storageError, toStorageError } from '../../../base/errors/errors.ts'
+import { OBJECT_LIST_MAX, type ObjectInfo } from '../../../env/object-store.ts'
+import { readInOrder, windowsOf } from '../../../env/pipelining.ts'
 import type {
   CollectionSnapshot,
   CollectionSnapshotState,
-} from '../../../collections/snapshot/snapshot-state.ts'
-import { OBJECT_LIST_MAX, type ObjectInfo } from '../../../env/object-store.ts'
-import { indexFilesOf } from '../../../storage/backup/manifest.ts'
-import { chunkObject } from '../../../storage/objects/chunk.ts'
-import { readInOrder, windowsOf } from '../../../storage/objects/pipelining.ts'
-import { type RunSource, readList } from '../../../storage/objects/run-reader.ts'
-import { objectsUnder } from '../../../storage/objects/store-prefix.ts'
+} from '../../../state/tables/snapshot/snapshot-state.ts'
+import type { GarbageReport } from '../../tables/service/snapshot-info.ts'
+import { indexFilesOf } from '../format/manifest.ts'
+import { chunkObject } from '../objects/chunk.ts'
+import { type RunSource, readList } from '../objects/run-reader.ts'
+import { objectsUnder } from '../objects/store-prefix.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
 import { claimFolder, type FolderClaim, listClaims } from './snapshot-folder.ts'
-import type { GarbageReport } from './snapshot-info.ts'
 import {
   asSnapshotError,
   clusterDirectory,

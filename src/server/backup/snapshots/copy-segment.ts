@@ -6,11 +6,15 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { sequenceOfBatch } from '../../../collections/shard/shard-records.ts'
-import { shiftHead, shiftRecord } from '../../../collections/shard/shift-times.ts'
-import { formatImport, type PinnedHead, type RecordRange } from '../../../collections/shard/snapshot-steps.ts'
-import type { Task } from '../jobs/job-kind.ts'
+import { parseHeadReply, ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { sequenceOfBatch } from '../../../state/tables/shard/shard-records.ts'
+import { shiftHead, shiftRecord } from '../../../state/tables/shard/shift-times.ts'
+import {
+  formatImport,
+  type PinnedHead,
+  type RecordRange,
+} from '../../../state/tables/shard/snapshot-steps.ts'
+import type { Task } from './jobs/job-kind.ts'
 import type { InputSegment } from './restore-input.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
 

@@ -10,21 +10,21 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { sha256Hex } from '../../../base/checksum.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import { batchKey, EMPTY_HEAD } from '../../../collections/shard/shard-records.ts'
+import { batchKey, EMPTY_HEAD } from '../../../state/tables/shard/shard-records.ts'
 import {
   type PinnedHead,
   parseExported,
   parsePinnedHead,
   SnapshotStep,
-} from '../../../collections/shard/snapshot-steps.ts'
-import { type CollectionSnapshot, visibleSnapshot } from '../../../collections/snapshot/snapshot-state.ts'
-import type { FileUpload } from '../../../storage/backup/create-backup.ts'
-import { type RunSource, verifyRuns } from '../../../storage/objects/run-reader.ts'
-import { RunWriter } from '../../../storage/objects/run-writer.ts'
-import type { StoredFile } from '../../../storage/objects/stored-file.ts'
-import { asOfSequence, type IndexOffer, totalBytes } from '../index-copies/index-offer.ts'
-import { uploadIndexes } from '../index-copies/stored-indexes.ts'
-import { describeFailure, retryTask } from '../jobs/retry-task.ts'
+} from '../../../state/tables/shard/snapshot-steps.ts'
+import { type CollectionSnapshot, visibleSnapshot } from '../../../state/tables/snapshot/snapshot-state.ts'
+import { asOfSequence, type IndexOffer, totalBytes } from '../../tables/index-copies/index-offer.ts'
+import type { FileUpload } from '../create/create-backup.ts'
+import { uploadIndexes } from '../create/stored-indexes.ts'
+import { type RunSource, verifyRuns } from '../objects/run-reader.ts'
+import { RunWriter } from '../objects/run-writer.ts'
+import type { StoredFile } from '../objects/stored-file.ts'
+import { describeFailure, retryTask } from './jobs/retry-task.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import { claimFolder } from './snapshot-folder.ts'
 import {

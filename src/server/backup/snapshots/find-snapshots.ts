@@ -1,24 +1,24 @@
 /** Validates and resolves the names by which clients refer to snapshots. Throws `ChangeRefused`. */
 
-import { notFound } from '../../../collections/catalog/change-collections.ts'
+import { notFound } from '../../../state/tables/catalog/change-collections.ts'
 import {
   type Collection,
   type Collections,
   collectionNamed,
   collectionWithId,
   databaseNamed,
-} from '../../../collections/catalog/collections.ts'
-import { databaseNotFound, snapshotNotFound, tableNotFound } from '../../../collections/request/messages.ts'
-import { isSameName } from '../../../collections/snapshot/change-restores.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { databaseNotFound, snapshotNotFound, tableNotFound } from '../../../state/tables/request/messages.ts'
+import { isSameName } from '../../../state/tables/snapshot/change-restores.ts'
 import {
   type CollectionSnapshot,
   type CollectionSnapshotState,
   isVisible,
   ownerIdOf,
   type QualifiedName,
-} from '../../../collections/snapshot/snapshot-state.ts'
-import { ChangeRefused } from '../collection-catalog.ts'
-import type { CollectionRef, SnapshotRef } from '../service/snapshot-calls.ts'
+} from '../../../state/tables/snapshot/snapshot-state.ts'
+import { ChangeRefused } from '../../tables/collection-catalog.ts'
+import type { CollectionRef, SnapshotRef } from '../../tables/service/snapshot-calls.ts'
 
 const NAME_CHARS_MAX = 255
 

@@ -6,7 +6,7 @@
  * Failure model: never rejects. If the store fails or is slow, each snapshot keeps the result of its last check.
  */
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import type { CollectionSnapshot } from '../../../collections/snapshot/snapshot-state.ts'
+import type { CollectionSnapshot } from '../../../state/tables/snapshot/snapshot-state.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
 import { manifestObject, snapshotDirectory } from './snapshot-manifest.ts'
 

@@ -8,23 +8,23 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { fenceRevision } from '../../../collections/catalog/change-rebuilds.ts'
-import { floorOf } from '../../../collections/catalog/key-floor.ts'
-import { isOwnedBy } from '../../../collections/jobs/job.ts'
-import { ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { parsePinnedHead, SnapshotStep } from '../../../collections/shard/snapshot-steps.ts'
-import { FenceLevel } from '../../../collections/shard/write-fence.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import { fenceRevision } from '../../../state/tables/catalog/change-rebuilds.ts'
+import { floorOf } from '../../../state/tables/catalog/key-floor.ts'
+import { isOwnedBy } from '../../../state/tables/jobs/job.ts'
+import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { parsePinnedHead, SnapshotStep } from '../../../state/tables/shard/snapshot-steps.ts'
+import { FenceLevel } from '../../../state/tables/shard/write-fence.ts'
 import {
   isReplacing,
   REPLACEMENT_ENDED,
   type ReplacingJob,
   type StagedPair,
   stagedPair,
-} from '../../../collections/snapshot/change-replacements.ts'
-import type { ReplacementStep, RestoredCopy } from '../../../collections/snapshot/snapshot-change.ts'
-import type { Replacement } from '../../../collections/snapshot/snapshot-state.ts'
-import { startPeriodicTask } from '../../../env/periodic-task.ts'
-import { markCopy } from '../mark-copy.ts'
+} from '../../../state/tables/snapshot/change-replacements.ts'
+import type { ReplacementStep, RestoredCopy } from '../../../state/tables/snapshot/snapshot-change.ts'
+import type { Replacement } from '../../../state/tables/snapshot/snapshot-state.ts'
+import { markCopy } from '../../tables/mark-copy.ts'
 import { schemaMismatch } from './schema-differences.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 

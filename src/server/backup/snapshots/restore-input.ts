@@ -1,27 +1,27 @@
 /** Presents a snapshot, or one collection of a backup, in the form that a restore job copies. */
 
 import { storageError } from '../../../base/errors/errors.ts'
-import { collectionNamed } from '../../../collections/catalog/collections.ts'
-import { isValidCollection } from '../../../collections/catalog/valid-collection.ts'
-import { batchKey, EMPTY_HEAD, shardId } from '../../../collections/shard/shard-records.ts'
-import { type PinnedHead, pinnedHeadOf } from '../../../collections/shard/snapshot-steps.ts'
-import { descriptorOf } from '../../../collections/snapshot/change-snapshots.ts'
+import { collectionNamed } from '../../../state/tables/catalog/collections.ts'
+import { isValidCollection } from '../../../state/tables/catalog/valid-collection.ts'
+import { batchKey, EMPTY_HEAD, shardId } from '../../../state/tables/shard/shard-records.ts'
+import { type PinnedHead, pinnedHeadOf } from '../../../state/tables/shard/snapshot-steps.ts'
+import { descriptorOf } from '../../../state/tables/snapshot/change-snapshots.ts'
 import {
   type CollectionDescriptor,
   type QualifiedName,
   type RestoreSource,
   visibleSnapshot,
-} from '../../../collections/snapshot/snapshot-state.ts'
-import { isBackupName } from '../../../storage/backup/backup-name.ts'
-import { readManifest } from '../../../storage/backup/backup-objects.ts'
-import { checkKey, type Manifest } from '../../../storage/backup/manifest.ts'
-import { backupError } from '../../../storage/objects/backup-error.ts'
-import { type RunSource, readRun } from '../../../storage/objects/run-reader.ts'
-import type { Run, RunRecord } from '../../../storage/objects/run-records.ts'
-import { openBackupShard, readBackupCollections, readClockOffsetMs } from '../../backup/backup-collections.ts'
-import type { IndexOffer } from '../index-copies/index-offer.ts'
-import { storedOffers } from '../index-copies/stored-indexes.ts'
-import { hexOfShard } from '../view-host/vector-indexes/index-file-name.ts'
+} from '../../../state/tables/snapshot/snapshot-state.ts'
+import type { IndexOffer } from '../../tables/index-copies/index-offer.ts'
+import { hexOfShard } from '../../views/vector-indexes/index-file-name.ts'
+import { storedOffers } from '../create/stored-indexes.ts'
+import { isBackupName } from '../format/backup-name.ts'
+import { readManifest } from '../format/backup-objects.ts'
+import { checkKey, type Manifest } from '../format/manifest.ts'
+import { backupError } from '../objects/backup-error.ts'
+import { type RunSource, readRun } from '../objects/run-reader.ts'
+import type { Run, RunRecord } from '../objects/run-records.ts'
+import { openBackupShard, readBackupCollections, readClockOffsetMs } from '../restore/backup-collections.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import {
   asSnapshotError,

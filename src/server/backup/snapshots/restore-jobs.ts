@@ -4,16 +4,16 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
-import { isReplacing } from '../../../collections/snapshot/change-replacements.ts'
+import { isReplacing } from '../../../state/tables/snapshot/change-replacements.ts'
 import {
   type CollectionSnapshot,
   type CollectionSnapshotState,
   type RestoreJob,
   visibleSnapshot,
-} from '../../../collections/snapshot/snapshot-state.ts'
-import type { JobKind, Prerequisite } from '../jobs/job-kind.ts'
+} from '../../../state/tables/snapshot/snapshot-state.ts'
 import { ageShiftSeconds } from './age-shift.ts'
 import { copySegmentTask, verifyShard } from './copy-segment.ts'
+import type { JobKind, Prerequisite } from './jobs/job-kind.ts'
 import { replaceCollection } from './replace-collection.ts'
 import { openInput } from './restore-input.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'

@@ -5,15 +5,15 @@
  * Parts are matched by name, because a rebuild or another cluster gives the same field a different ID.
  */
 
-import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
-import { compoundIndexesOf, withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import { pathWithin } from '../../../collections/catalog/json-index-path.ts'
-import { AUTO_ID_MIN_PROPERTY } from '../../../collections/catalog/key-floor.ts'
-import { declaredOptions, joinOptions } from '../../../collections/catalog/unique-declarations.ts'
-import { acceptsNull, type Field, isVector } from '../../../collections/schema.ts'
-import { declaredSchema } from '../../../collections/sharding.ts'
-import { typeName } from '../../../collections/type-names.ts'
+import { type Collection, fieldWithId } from '../../../state/tables/catalog/collections.ts'
+import { compoundIndexesOf, withoutCompoundIndexes } from '../../../state/tables/catalog/compound-indexes.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import { pathWithin } from '../../../state/tables/catalog/json-index-path.ts'
+import { AUTO_ID_MIN_PROPERTY } from '../../../state/tables/catalog/key-floor.ts'
+import { declaredOptions, joinOptions } from '../../../state/tables/catalog/unique-declarations.ts'
+import { acceptsNull, type Field, isVector } from '../../../state/tables/schema.ts'
+import { declaredSchema } from '../../../state/tables/sharding.ts'
+import { typeName } from '../../../state/tables/type-names.ts'
 
 /** Error messages and the reasons of jobs have a limited length. */
 const NAMED_DIFFERENCES_MAX = 6

@@ -1,6 +1,6 @@
 /** Pins the shards of a new snapshot, and releases the pins that are no longer needed. */
 import type { ByteString } from '../../../base/bytes.ts'
-import { formatUnpin } from '../../../collections/shard/snapshot-steps.ts'
+import { formatUnpin } from '../../../state/tables/shard/snapshot-steps.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 
 /** The number of collections whose pins the sweep releases concurrently, so that the requests share a quorum round. */

@@ -7,16 +7,16 @@
 import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { slotOf } from '../../../base/key-slot.ts'
-import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
-import { placementOf } from '../../../collections/catalog/hash-tag.ts'
-import { referenceCall } from '../../../collections/catalog/references.ts'
-import { countTasks, isActive } from '../../../collections/jobs/job.ts'
-import { restoreJobNotFound } from '../../../collections/request/messages.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import { parsePinnedHead, SnapshotStep } from '../../../collections/shard/snapshot-steps.ts'
-import { replacedSnapshotName } from '../../../collections/snapshot/change-replacements.ts'
-import { FIELDS_CHANGED } from '../../../collections/snapshot/change-snapshots.ts'
-import type { CollectionDescriptor } from '../../../collections/snapshot/snapshot-state.ts'
+import { type Collection, collectionWithId } from '../../../state/tables/catalog/collections.ts'
+import { placementOf } from '../../../state/tables/catalog/hash-tag.ts'
+import { referenceCall } from '../../../state/tables/catalog/references.ts'
+import { countTasks, isActive } from '../../../state/tables/jobs/job.ts'
+import { restoreJobNotFound } from '../../../state/tables/request/messages.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { parsePinnedHead, SnapshotStep } from '../../../state/tables/shard/snapshot-steps.ts'
+import { replacedSnapshotName } from '../../../state/tables/snapshot/change-replacements.ts'
+import { FIELDS_CHANGED } from '../../../state/tables/snapshot/change-snapshots.ts'
+import type { CollectionDescriptor } from '../../../state/tables/snapshot/snapshot-state.ts'
 import {
   type CollectionSnapshot,
   type CollectionSnapshotState,
@@ -27,12 +27,18 @@ import {
   type RestoreJob,
   type RestoreSource,
   visibleSnapshot,
-} from '../../../collections/snapshot/snapshot-state.ts'
-import { OUTBOX_OMITTED } from '../../backup/backup-collections.ts'
-import { NO_CUT } from '../../cut/cut-coordinator.ts'
-import { ChangeRefused } from '../collection-catalog.ts'
-import type { SnapshotCalls } from '../service/snapshot-calls.ts'
-import { type CollectionRef, type SnapshotRef } from '../service/snapshot-calls.ts'
+} from '../../../state/tables/snapshot/snapshot-state.ts'
+import { NO_CUT } from '../../routing/cut/cut-coordinator.ts'
+import { ChangeRefused } from '../../tables/collection-catalog.ts'
+import type { SnapshotCalls } from '../../tables/service/snapshot-calls.ts'
+import { type CollectionRef, type SnapshotRef } from '../../tables/service/snapshot-calls.ts'
+import type {
+  GarbageReport,
+  RestoreInfo,
+  SnapshotDetails,
+  SnapshotInfo,
+} from '../../tables/service/snapshot-info.ts'
+import { OUTBOX_OMITTED } from '../restore/backup-collections.ts'
 import { collectGarbage } from './collect-garbage.ts'
 import {
   type Catalogs,
@@ -54,7 +60,6 @@ import { schemaMismatch } from './schema-differences.ts'
 import { pinAtCut } from './shard-pins.ts'
 import { type SnapshotContext, shardsOf } from './snapshot-context.ts'
 import { folderOf } from './snapshot-folder.ts'
-import type { GarbageReport, RestoreInfo, SnapshotDetails, SnapshotInfo } from './snapshot-info.ts'
 import {
   checkSnapshotKey,
   latestEpoch,

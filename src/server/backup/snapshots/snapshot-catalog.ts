@@ -5,21 +5,21 @@
  */
 import assert from 'node:assert/strict'
 import { CONTROL_GROUP } from '../../../base/ids.ts'
-import { databaseNotFound } from '../../../collections/request/messages.ts'
-import type { Allocation, SnapshotChange } from '../../../collections/snapshot/snapshot-change.ts'
+import { type Random, randomHex } from '../../../env/random.ts'
+import type { StateStore } from '../../../replica/state/state-store.ts'
+import type { ControlReply } from '../../../state/machines/control-machine.ts'
+import { type CollectionSnapshotCommand, SNAPSHOTS_KEY } from '../../../state/machines/snapshot-machine.ts'
+import { databaseNotFound } from '../../../state/tables/request/messages.ts'
+import type { Allocation, SnapshotChange } from '../../../state/tables/snapshot/snapshot-change.ts'
 import {
   type CollectionDescriptor,
   type CollectionSnapshotState,
   decodeSnapshotState,
   NO_SNAPSHOTS,
-} from '../../../collections/snapshot/snapshot-state.ts'
-import { type Random, randomHex } from '../../../env/random.ts'
-import type { StateStore } from '../../../replica/state/state-store.ts'
-import type { ControlReply } from '../../control/control-machine.ts'
+} from '../../../state/tables/snapshot/snapshot-state.ts'
 import { RecordWatcher } from '../../control/record-watcher.ts'
-import { type CollectionSnapshotCommand, SNAPSHOTS_KEY } from '../../control/snapshot-machine.ts'
 import { failureError } from '../../routing/operation.ts'
-import { type CatalogSources, ChangeRefused } from '../collection-catalog.ts'
+import { type CatalogSources, ChangeRefused } from '../../tables/collection-catalog.ts'
 
 const COMMAND_BYTES = 4_096
 const REQUEST_ID_BYTES = 8

@@ -9,12 +9,15 @@
 import { Buffer } from 'node:buffer'
 import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
-import type { CollectionSnapshotState, SnapshotFolder } from '../../../collections/snapshot/snapshot-state.ts'
 import { randomHex } from '../../../env/random.ts'
+import type {
+  CollectionSnapshotState,
+  SnapshotFolder,
+} from '../../../state/tables/snapshot/snapshot-state.ts'
 import { drawClusterId } from '../../../storage/identity.ts'
-import type { RunSource } from '../../../storage/objects/run-reader.ts'
-import { objectsUnder, subStore } from '../../../storage/objects/store-prefix.ts'
-import { areCopies, directoriesToRecord } from '../../backup/directory-reports.ts'
+import { areCopies, directoriesToRecord } from '../format/directory-reports.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { objectsUnder, subStore } from '../objects/store-prefix.ts'
 import type { SnapshotContext } from './snapshot-context.ts'
 import {
   clusterDirectory,

@@ -19,15 +19,15 @@ import {
   optional,
 } from '../../../base/json/json-shape.ts'
 import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
-import { isValidCollection } from '../../../collections/catalog/valid-collection.ts'
-import type { PinnedHead } from '../../../collections/shard/snapshot-steps.ts'
-import type { CollectionDescriptor } from '../../../collections/snapshot/snapshot-state.ts'
 import type { ObjectStore } from '../../../env/object-store.ts'
-import { isRun } from '../../../storage/backup/manifest.ts'
-import type { BackupKey } from '../../../storage/objects/backup-key.ts'
-import { frameManifest, isSignedWith, unframeManifest } from '../../../storage/objects/manifest-frame.ts'
-import type { Run } from '../../../storage/objects/run-records.ts'
-import { objectsUnder } from '../../../storage/objects/store-prefix.ts'
+import { isValidCollection } from '../../../state/tables/catalog/valid-collection.ts'
+import type { PinnedHead } from '../../../state/tables/shard/snapshot-steps.ts'
+import type { CollectionDescriptor } from '../../../state/tables/snapshot/snapshot-state.ts'
+import { isRun } from '../format/manifest.ts'
+import type { BackupKey } from '../objects/backup-key.ts'
+import { frameManifest, isSignedWith, unframeManifest } from '../objects/manifest-frame.ts'
+import type { Run } from '../objects/run-records.ts'
+import { objectsUnder } from '../objects/store-prefix.ts'
 
 const MANIFEST_FORMAT = FORMAT_VERSIONS.snapshotManifest
 /** The version of the shard records inside the segments. */

@@ -1,13 +1,13 @@
 /** Metrics of snapshots and restore jobs. They describe the cluster, so only the control leader reports values above 0. */
-import { countTasks, JOB_STATES } from '../../../collections/jobs/job.ts'
-import { isSameName } from '../../../collections/snapshot/change-restores.ts'
+import { countTasks, JOB_STATES } from '../../../state/tables/jobs/job.ts'
+import { isSameName } from '../../../state/tables/snapshot/change-restores.ts'
 import {
   type CollectionSnapshotState,
   isPinActive,
   type RestoreJob,
   SNAPSHOT_PHASES,
-} from '../../../collections/snapshot/snapshot-state.ts'
-import type { Metric } from '../../monitoring/metrics-text.ts'
+} from '../../../state/tables/snapshot/snapshot-state.ts'
+import type { Metric } from '../../common/metrics-text.ts'
 import type { CollectionSnapshotReconciler } from './snapshot-reconciler.ts'
 
 const RECENT_FAILURE_MS = 15 * 60_000

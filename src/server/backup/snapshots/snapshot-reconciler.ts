@@ -6,14 +6,14 @@
  * keep a large export from ever completing.
  */
 
-import { expire } from '../../../collections/snapshot/change-snapshots.ts'
-import type { CollectionSnapshot, RestoreJob } from '../../../collections/snapshot/snapshot-state.ts'
 import type { Timer } from '../../../env/clock.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
-import { JobRunner } from '../jobs/job-runner.ts'
-import { type Activity, pause, Workers } from '../jobs/workers.ts'
+import { expire } from '../../../state/tables/snapshot/change-snapshots.ts'
+import type { CollectionSnapshot, RestoreJob } from '../../../state/tables/snapshot/snapshot-state.ts'
 import { collectGarbage, isCollectable } from './collect-garbage.ts'
 import { exportSnapshot } from './export-snapshot.ts'
+import { JobRunner } from './jobs/job-runner.ts'
+import { type Activity, pause, Workers } from './jobs/workers.ts'
 import { restoreJobs } from './restore-jobs.ts'
 import { OrphanedPinSweep, releaseShardPins } from './shard-pins.ts'
 import type { SnapshotContext } from './snapshot-context.ts'

@@ -3,13 +3,13 @@
  * restricts the endpoints that receive the node's credentials.
  */
 import { storageError } from '../../../base/errors/errors.ts'
-import type { Catalog } from '../../../cluster/catalog.ts'
 import type { Logger } from '../../../env/logger.ts'
-import type { BackupKey } from '../../../storage/objects/backup-key.ts'
-import type { RunSource } from '../../../storage/objects/run-reader.ts'
-import { subStore } from '../../../storage/objects/store-prefix.ts'
-import { assertKeyNotMissing, type BackupWorld } from '../../backup/backup-options.ts'
-import type { StorageMonitor } from '../../monitoring/storage-monitor.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import type { StorageMonitor } from '../../upkeep/space/storage-monitor.ts'
+import type { BackupKey } from '../objects/backup-key.ts'
+import type { RunSource } from '../objects/run-reader.ts'
+import { subStore } from '../objects/store-prefix.ts'
+import { assertKeyNotMissing, type BackupWorld } from '../service/backup-options.ts'
 import type { SnapshotOptions } from './snapshot-options.ts'
 
 /**

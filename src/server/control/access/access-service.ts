@@ -1,6 +1,11 @@
 /** A node's implementation of `Access` (docs/internals/design/access-control.md). */
 
 import assert from 'node:assert/strict'
+import type { ByteString } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { PasswordHasher } from '../../../env/password-hasher.ts'
+import { type Random, randomHex } from '../../../env/random.ts'
 import {
   type Access,
   type AuditEvent,
@@ -10,16 +15,11 @@ import {
   type Permissions,
   type Principal,
   UNKNOWN_USER,
-} from '../../auth/access.ts'
-import { encodeAccess } from '../../auth/access-machine.ts'
-import { type AccessEdit, AccessRefused } from '../../auth/edits.ts'
-import { type AccessState, isBuiltInUser } from '../../auth/model.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { PermissionDenied } from '../../collections/request/request-error.ts'
-import type { PasswordHasher } from '../../env/password-hasher.ts'
-import { type Random, randomHex } from '../../env/random.ts'
+} from '../../../state/auth/access.ts'
+import { encodeAccess } from '../../../state/auth/access-machine.ts'
+import { type AccessEdit, AccessRefused } from '../../../state/auth/edits.ts'
+import { type AccessState, isBuiltInUser } from '../../../state/auth/model.ts'
+import { PermissionDenied } from '../../../state/tables/request/request-error.ts'
 import { AuditLog, targetOf } from './audit-log.ts'
 import { Authenticator, DEFAULT_PRINCIPAL, ROOT_PRINCIPAL } from './authenticator.ts'
 import { HashQueue } from './hash-queue.ts'

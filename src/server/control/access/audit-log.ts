@@ -5,12 +5,12 @@
  * of failed logins cannot hide an administrator's actions. Committed changes of users are always written.
  */
 
-import type { AuditEvent } from '../../auth/access.ts'
-import type { AccessEdit, UserEdit } from '../../auth/edits.ts'
-import { type AccessState, findNamed, type User } from '../../auth/model.ts'
-import { copyString } from '../../base/copy-string.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { LogFields, Logger } from '../../env/logger.ts'
+import { copyString } from '../../../base/copy-string.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import type { LogFields, Logger } from '../../../env/logger.ts'
+import type { AuditEvent } from '../../../state/auth/access.ts'
+import type { AccessEdit, UserEdit } from '../../../state/auth/edits.ts'
+import { type AccessState, findNamed, type User } from '../../../state/auth/model.ts'
 
 export const AUDIT_WINDOW_MS = 60_000
 export const AUDIT_EVENTS_MAX = 500

@@ -7,15 +7,21 @@
 
 import { Buffer } from 'node:buffer'
 import { timingSafeEqual } from 'node:crypto'
-import type { Login, Origin, Principal } from '../../auth/access.ts'
-import { SALT_BYTES } from '../../auth/credentials.ts'
-import { passwordDigest } from '../../auth/edits.ts'
-import { ACCESS_LIMITS, ADMIN_ROLE, DEFAULT_USER, isBuiltInUser, ROOT_USER } from '../../auth/model.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { copyString } from '../../base/copy-string.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { copyString } from '../../../base/copy-string.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Login, Origin, Principal } from '../../../state/auth/access.ts'
+import { SALT_BYTES } from '../../../state/auth/credentials.ts'
+import { passwordDigest } from '../../../state/auth/edits.ts'
+import {
+  ACCESS_LIMITS,
+  ADMIN_ROLE,
+  DEFAULT_USER,
+  isBuiltInUser,
+  ROOT_USER,
+} from '../../../state/auth/model.ts'
 import { type Attempt, CredentialCache, KnownAddresses } from './credential-cache.ts'
 import type { Hash, HashQueue } from './hash-queue.ts'
 import { FAILURE_BURST, LoginLimiter } from './login-limiter.ts'

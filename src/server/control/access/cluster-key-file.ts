@@ -5,11 +5,11 @@
  * Failure model: a node without a valid copy proves its password instead, and receives the key again.
  */
 
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { isString, objectWith } from '../../base/json/json-shape.ts'
-import type { Disk } from '../../env/disk.ts'
-import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
-import type { ClusterKey } from '../control/cluster-key-machine.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import { isString, objectWith } from '../../../base/json/json-shape.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { ClusterKey } from '../../../state/machines/cluster-key-machine.ts'
+import { readAdvice, writeAdvice } from '../../../storage/advice-file.ts'
 
 export const CLUSTER_KEY_FILE = 'cluster-key.json'
 

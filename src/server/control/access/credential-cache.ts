@@ -2,7 +2,7 @@
  * Remembers which credentials were right and which were wrong, so that a repeat costs no scrypt call. Milvus and HTTP
  * clients send their password with every request. The cache holds SHA-256 digests, in memory only.
  */
-import type { User } from '../../auth/model.ts'
+import type { User } from '../../../state/auth/model.ts'
 
 const WRONG_MAX = 4_096
 const ADDRESSES_PER_CREDENTIAL_MAX = 1_024

@@ -3,8 +3,9 @@
  * of logins must not run them in parallel. The callers bound the queue: the authenticator limits pending logins, and the
  * change queue limits pending user changes.
  */
-import { SALT_BYTES, SCRYPT } from '../../auth/credentials.ts'
-import type { PasswordHasher } from '../../env/password-hasher.ts'
+
+import type { PasswordHasher } from '../../../env/password-hasher.ts'
+import { SALT_BYTES, SCRYPT } from '../../../state/auth/credentials.ts'
 
 export type Hash = (sha256: string, salt: string) => Promise<string>
 

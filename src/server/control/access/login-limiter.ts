@@ -1,5 +1,5 @@
 /** Limits failed logins per client address with a leaky bucket. */
-import type { Clock } from '../../env/clock.ts'
+import type { Clock } from '../../../env/clock.ts'
 
 export const FAILURE_BURST = 10
 export const FAILURE_INTERVAL_MS = 1_000

@@ -1,14 +1,15 @@
 /** Detects a node that has users but lets clients connect without logging in, so that the users' permissions protect nothing. */
-import type { Access } from '../../auth/access.ts'
-import { ACCESS_KEY, decodeAccess } from '../../auth/access-machine.ts'
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import { EntryKind } from '../../base/log-entry.ts'
-import type { Machine } from '../../base/machine.ts'
-import type { GroupHost } from '../../replica/host/group-host.ts'
-import { decodePayload } from '../../replica/log/entry-payload.ts'
-import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
-import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
-import type { Metric } from '../monitoring/metrics-text.ts'
+
+import { CONTROL_GROUP } from '../../../base/ids.ts'
+import { EntryKind } from '../../../base/log-entry.ts'
+import type { Machine } from '../../../base/machine.ts'
+import type { GroupHost } from '../../../replica/host/group-host.ts'
+import { decodePayload } from '../../../replica/log/entry-payload.ts'
+import type { Access } from '../../../state/auth/access.ts'
+import { ACCESS_KEY, decodeAccess } from '../../../state/auth/access-machine.ts'
+import type { ControlCommand, ControlReply } from '../../../state/machines/control-machine.ts'
+import type { RecoveredGroup } from '../../../storage/log/shared-log.ts'
+import type { Metric } from '../../common/metrics-text.ts'
 
 export function isPasswordMissing(access: Access, options: { readonly hasClientPorts?: boolean }): boolean {
   return options.hasClientPorts !== false && access.anonymous !== null && access.state.users.length > 0

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
-import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
-import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import type { RunningNode } from '../node-options.ts'
+import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient } from '../../../../sim/cluster/scenario-client.ts'
+import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
+import type { RunningNode } from '../../node/node-options.ts'
 
 async function checkLogins(scenario: Scenario, node: SimNode): Promise<void> {
   const { call } = await connectScenarioClient(scenario, node)

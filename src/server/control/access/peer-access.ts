@@ -5,29 +5,30 @@
  * Failure model: the key is only an alternative to the password. A node that lacks it, or has a wrong one, still reaches every peer
  * that has the same password.
  */
-import { SALT_BYTES, SCRYPT } from '../../auth/credentials.ts'
-import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { PasswordHasher } from '../../env/password-hasher.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
+
+import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { PasswordHasher } from '../../../env/password-hasher.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
 import {
   type Direction,
   type PeerCredentials,
   SECRET_BYTES,
   type Secret,
-} from '../../replica/transport/peer-proofs.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
+} from '../../../replica/transport/peer-proofs.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
+import { SALT_BYTES, SCRYPT } from '../../../state/auth/credentials.ts'
 import {
   CLUSTER_KEY_RECORD,
   type ClusterKey,
   decodeClusterKey,
   type SetClusterKey,
-} from '../control/cluster-key-machine.ts'
-import { RecordWatcher } from '../control/record-watcher.ts'
+} from '../../../state/machines/cluster-key-machine.ts'
+import { RecordWatcher } from '../record-watcher.ts'
 import { CLUSTER_KEY_FILE, readClusterKey, writeClusterKey } from './cluster-key-file.ts'
 import { LoginLimiter } from './login-limiter.ts'
 

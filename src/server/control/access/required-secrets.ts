@@ -2,9 +2,9 @@
  * Remembers that a data directory was used with a password or a backup key, so that a start without the secret opens nothing.
  * Each record is an empty file (docs/internals/formats/identity.md#required-secrets), which corruption cannot turn into a permission.
  */
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Logger } from '../../env/logger.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Logger } from '../../../env/logger.ts'
 
 export const PASSWORD_REQUIRED_FILE = 'password.required'
 export const BACKUP_KEY_REQUIRED_FILE = 'backup-key.required'

@@ -1,8 +1,14 @@
 /** Turns a gateway's edits into stored edits: fills in unchanged fields and replaces passwords with hashes. */
-import { applyEdits, requireAtMost, type StoredEdit } from '../../auth/apply-edits.ts'
-import { type AccessEdit, AccessRefused, type PasswordEdit, type UserEdit } from '../../auth/edits.ts'
-import { ACCESS_LIMITS, type AccessState, type User } from '../../auth/model.ts'
-import { unreachable } from '../../base/unreachable.ts'
+
+import { unreachable } from '../../../base/unreachable.ts'
+import { applyEdits, requireAtMost, type StoredEdit } from '../../../state/auth/apply-edits.ts'
+import {
+  type AccessEdit,
+  AccessRefused,
+  type PasswordEdit,
+  type UserEdit,
+} from '../../../state/auth/edits.ts'
+import { ACCESS_LIMITS, type AccessState, type User } from '../../../state/auth/model.ts'
 import type { HashQueue } from './hash-queue.ts'
 
 /** The limit on password changes in one edit, which bounds its scrypt calls. It is enough to replace every password of a user. */

@@ -5,13 +5,19 @@
  * are active only under a lease, which each linearizable read renews, counted from the time at which the read was sent.
  */
 import assert from 'node:assert/strict'
-import type { Permissions, Principal } from '../../auth/access.ts'
-import type { AccessCommand, AccessReply } from '../../auth/access-machine.ts'
-import { type AccessState, ADMIN_ROLE, INITIAL_ACCESS, PUBLIC_ROLE, type User } from '../../auth/model.ts'
-import { StorageError } from '../../base/errors/errors.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import type { Permissions, Principal } from '../../../state/auth/access.ts'
+import type { AccessCommand, AccessReply } from '../../../state/auth/access-machine.ts'
+import {
+  type AccessState,
+  ADMIN_ROLE,
+  INITIAL_ACCESS,
+  PUBLIC_ROLE,
+  type User,
+} from '../../../state/auth/model.ts'
 
 const RENEW_MS = 1_000
 

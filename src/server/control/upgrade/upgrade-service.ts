@@ -6,15 +6,15 @@
  *
  * Failure model: nothing is persisted but the version entry. Any control leader polls the members again.
  */
-import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN, type VersionRange } from '../../base/format-versions.ts'
-import type { ReplicaId } from '../../base/ids.ts'
-import type { Catalog, NodeRecord } from '../../cluster/catalog.ts'
-import { type Clock, sleep, type Timer } from '../../env/clock.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Logger } from '../../env/logger.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
+import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN, type VersionRange } from '../../../base/format-versions.ts'
+import type { ReplicaId } from '../../../base/ids.ts'
+import { type Clock, sleep, type Timer } from '../../../env/clock.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
+import type { Catalog, NodeRecord } from '../../../state/cluster/catalog.ts'
 import {
   agreedVersion,
   type InheritedVersions,

@@ -1,6 +1,6 @@
 /** The state of a rolling upgrade as plain data, and the rule that decides how far the cluster version may rise. */
-import { CLUSTER_VERSION_MIN, type VersionRange } from '../../base/format-versions.ts'
-import type { NodeId } from '../../base/ids.ts'
+import { CLUSTER_VERSION_MIN, type VersionRange } from '../../../base/format-versions.ts'
+import type { NodeId } from '../../../base/ids.ts'
 
 export type MemberVersions = {
   readonly nodeId: NodeId

@@ -2,14 +2,17 @@
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
-import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { CLUSTER_VERSION_MAX as NEWEST, CLUSTER_VERSION_MIN as PREVIOUS } from '../../base/format-versions.ts'
-import type { NodeId } from '../../base/ids.ts'
-import { kvCommands } from '../../kv/command-table.ts'
-import type { NodeOptions } from '../node-options.ts'
-import type { NodeParts } from '../node-parts.ts'
+import type { ClientReply } from '../../../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
+import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
+import {
+  CLUSTER_VERSION_MAX as NEWEST,
+  CLUSTER_VERSION_MIN as PREVIOUS,
+} from '../../../base/format-versions.ts'
+import type { NodeId } from '../../../base/ids.ts'
+import { kvCommands } from '../../../state/keys/command-table.ts'
+import type { NodeOptions } from '../../node/node-options.ts'
+import type { NodeParts } from '../../node/node-parts.ts'
 import { agreedVersion, type MemberVersions } from './upgrade-status.ts'
 
 const OK = { kind: 'status', text: 'OK' }

@@ -9,14 +9,18 @@
  * unknown kind, and that refusal identifies it.
  */
 
-import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
-import { CLUSTER_VERSION_MIN, FIRST_RELEASE_VERSIONS, type VersionRange } from '../../base/format-versions.ts'
-import type { ReplicaId } from '../../base/ids.ts'
-import type { Clock } from '../../env/clock.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import { timedRequest } from '../../replica/transport/timed-request.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
+import { type ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteWriter } from '../../../base/byte-writer.ts'
+import {
+  CLUSTER_VERSION_MIN,
+  FIRST_RELEASE_VERSIONS,
+  type VersionRange,
+} from '../../../base/format-versions.ts'
+import type { ReplicaId } from '../../../base/ids.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import { timedRequest } from '../../../replica/transport/timed-request.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
 
 const ACTIONS = ['report', 'hold', 'release'] as const
 const TIMEOUT_MS = 3_000

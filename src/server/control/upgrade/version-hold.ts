@@ -4,8 +4,8 @@
  *
  * Failure model: a hold is durable before it is acknowledged. A torn or corrupt file counts as a hold at the current version.
  */
-import type { Disk } from '../../env/disk.ts'
-import { readAdvice, writeAdvice } from '../../storage/advice-file.ts'
+import type { Disk } from '../../../env/disk.ts'
+import { readAdvice, writeAdvice } from '../../../storage/advice-file.ts'
 
 export const HOLD_FILE = 'version-hold.json'
 

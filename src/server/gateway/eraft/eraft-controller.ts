@@ -4,14 +4,14 @@
  * step is therefore idempotent.
  */
 
-import { type GroupId, makeGroupId, type ReplicaId } from '../../base/ids.ts'
-import { type Catalog, groupOfSlot, moveOfSlot, type NodeRecord } from '../../cluster/catalog.ts'
-import type { ClusterCommand, ClusterReply, Configuration } from '../../cluster/cluster-machine.ts'
-import type { PlacingChange } from '../../cluster/slow-disks.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import { askCluster } from '../control/placement-control.ts'
-import type { ControlRouter } from '../routing/routers.ts'
+import { type GroupId, makeGroupId, type ReplicaId } from '../../../base/ids.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { type Catalog, groupOfSlot, moveOfSlot, type NodeRecord } from '../../../state/cluster/catalog.ts'
+import type { ClusterCommand, ClusterReply, Configuration } from '../../../state/cluster/cluster-machine.ts'
+import type { PlacingChange } from '../../../state/cluster/slow-disks.ts'
+import { askCluster } from '../../control/placement-control.ts'
+import type { ControlRouter } from '../../routing/routers.ts'
 import {
   type Config,
   ConfigOp,

@@ -4,15 +4,15 @@
  * (docs/internals/formats/keyspace.md, "Sessions").
  */
 import { Buffer } from 'node:buffer'
-import { type ByteString, bufferToBytes, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
-import type { GroupId } from '../../base/ids.ts'
-import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { DedupTag, KvCommand } from '../../kv/command.ts'
-import { type ErrorReply, isError, type Reply } from '../../kv/reply.ts'
-import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
-import type { GroupRouter } from '../routing/group-router.ts'
-import type { OperationFailure } from '../routing/operation.ts'
+import { type ByteString, bufferToBytes, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { type Catalog, groupOfSlot } from '../../../state/cluster/catalog.ts'
+import type { DedupTag, KvCommand } from '../../../state/keys/command.ts'
+import { type ErrorReply, isError, type Reply } from '../../../state/keys/reply.ts'
+import { isOutOfScope } from '../../../state/keys/slots/out-of-scope.ts'
+import type { GroupRouter } from '../../routing/group-router.ts'
+import type { OperationFailure } from '../../routing/operation.ts'
 import {
   Err,
   KeyOp,

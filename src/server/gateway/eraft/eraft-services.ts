@@ -1,8 +1,8 @@
 /** The eRaft services of a node, as handlers for a gRPC server (docs/reference/eraft.md). */
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { Address } from '../../env/network.ts'
-import { rangeOfSlot, type SlotState, scopeOf } from '../../kv/slots/scope.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import { CONTROL_GROUP } from '../../../base/ids.ts'
+import type { Address } from '../../../env/network.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { rangeOfSlot, type SlotState, scopeOf } from '../../../state/keys/slots/scope.ts'
 import { type ControllerSources, EraftController } from './eraft-controller.ts'
 import { EraftKeys, type EraftSources } from './eraft-keys.ts'
 import type {

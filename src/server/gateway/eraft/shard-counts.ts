@@ -2,7 +2,7 @@
  * The key counts in eRaft's status. A count scans the shard's slot, and eRaft's client waits only 100 ms for the status, so a
  * slow count finishes in the background and the next status shows it.
  */
-import type { Clock } from '../../env/clock.ts'
+import type { Clock } from '../../../env/clock.ts'
 
 const WAIT_MS = 60
 

@@ -2,9 +2,9 @@
  * eRaft's ten shards. eRaft clients choose a key's shard by its first byte. Each shard maps to one slot
  * through a hash tag, so slot migration also moves shards.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { type Catalog, groupOfSlot, moveOfSlot } from '../../cluster/catalog.ts'
-import { slotOf } from '../../kv/slot.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type Catalog, groupOfSlot, moveOfSlot } from '../../../state/cluster/catalog.ts'
+import { slotOf } from '../../../state/keys/slot.ts'
 
 export const SHARD_COUNT = 10
 export const SHARDS: readonly number[] = Array.from({ length: SHARD_COUNT }, (_, shard) => shard)

@@ -2,11 +2,11 @@
 
 import { Buffer, isUtf8 } from 'node:buffer'
 import { crc32 } from 'node:zlib'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { requireAnalyzer } from '../../../collections/request/schema-rules.ts'
-import { ANALYZER_REVISION_MAX, fieldNamed } from '../../../collections/schema.ts'
-import { type Analyzer, analyzerOf } from '../../../collections/text/analyzer.ts'
-import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { requireAnalyzer } from '../../../state/tables/request/schema-rules.ts'
+import { ANALYZER_REVISION_MAX, fieldNamed } from '../../../state/tables/schema.ts'
+import { type Analyzer, analyzerOf } from '../../../state/tables/text/analyzer.ts'
+import { type Call, describedCollection, type OfCollection } from '../../tables/service/call.ts'
 import { type Method, OK } from './method.ts'
 
 type RunAnalyzerRequest = OfCollection & {

@@ -2,21 +2,6 @@
 
 import { Buffer } from 'node:buffer'
 import { sha256Hex } from '../../../base/checksum.ts'
-import {
-  aliasesOf,
-  type Collection,
-  type Collections,
-  collectionNamed,
-  collectionWithId,
-  databaseNamed,
-  type Properties,
-} from '../../../collections/catalog/collections.ts'
-import { hybridTime } from '../../../collections/hybrid-time.ts'
-import { aliasNotFound } from '../../../collections/request/messages.ts'
-import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { checkName, makeDynamicField, maxLengthLimit } from '../../../collections/request/schema-rules.ts'
-import { fieldNamed, VALUE_BYTES_MAX } from '../../../collections/schema.ts'
 import { decodeField, decodeFieldChange, withDefaultInZone } from '../../../milvus/field-codec.ts'
 import type { CollectionSchemaMessage, FieldSchemaMessage, KeyValue } from '../../../milvus/messages.ts'
 import { decodeSchema, encodeSchema } from '../../../milvus/schema-codec.ts'
@@ -28,6 +13,21 @@ import {
   withShardKey,
 } from '../../../milvus/sharded-tables.ts'
 import {
+  aliasesOf,
+  type Collection,
+  type Collections,
+  collectionNamed,
+  collectionWithId,
+  databaseNamed,
+  type Properties,
+} from '../../../state/tables/catalog/collections.ts'
+import { hybridTime } from '../../../state/tables/hybrid-time.ts'
+import { aliasNotFound } from '../../../state/tables/request/messages.ts'
+import { isEnabled, timeZoneOf } from '../../../state/tables/request/property-values.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { checkName, makeDynamicField, maxLengthLimit } from '../../../state/tables/request/schema-rules.ts'
+import { fieldNamed, VALUE_BYTES_MAX } from '../../../state/tables/schema.ts'
+import {
   type Call,
   callerRights,
   databaseOf,
@@ -37,13 +37,13 @@ import {
   type OfCollection,
   type OfDatabase,
   requireDatabase,
-} from '../service/call.ts'
+} from '../../tables/service/call.ts'
 import {
   addField,
   randomRequestId,
   visibleCollections,
   visibleDatabases,
-} from '../service/define-collections.ts'
+} from '../../tables/service/define-collections.ts'
 import {
   type Altered,
   consistencyLevelOf,

@@ -4,11 +4,11 @@
  * its progress.
  */
 
-import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { parseMergesReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import { type Call, describedCollection, type OfCollection } from '../service/call.ts'
+import { type Collection, collectionWithId } from '../../../state/tables/catalog/collections.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { parseMergesReply, ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { type Call, describedCollection, type OfCollection } from '../../tables/service/call.ts'
 import { type Method, OK } from './method.ts'
 import { segmentId } from './status-methods.ts'
 

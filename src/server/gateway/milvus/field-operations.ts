@@ -1,13 +1,13 @@
 /** Decodes and validates the `field_ops` of an upsert. */
 
 import assert from 'node:assert/strict'
-import type { Rows } from '../../../collections/column.ts'
-import type { ArrayOperation } from '../../../collections/executor/program.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { isSameKey } from '../../../collections/view/key-hash.ts'
-import { KeyIndex } from '../../../collections/view/key-index.ts'
-import type { ArrayOperations } from '../statements/write-rows.ts'
+import type { Rows } from '../../../state/tables/column.ts'
+import type { ArrayOperation } from '../../../state/tables/executor/program.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { DataType, fieldNamed, primaryKeyOf, type Schema } from '../../../state/tables/schema.ts'
+import { isSameKey } from '../../../state/tables/view/key-hash.ts'
+import { KeyIndex } from '../../../state/tables/view/key-index.ts'
+import type { ArrayOperations } from '../../tables/statements/write-rows.ts'
 
 export type FieldOperationMessage = { readonly field_name: string; readonly op: number }
 

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { type Collections, NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
-import { DataType } from '../../../collections/schema.ts'
-import type { Call } from '../service/call.ts'
+import { type Collections, NO_COLLECTIONS } from '../../../state/tables/catalog/collections.ts'
+import { DataType } from '../../../state/tables/schema.ts'
+import type { Call } from '../../tables/service/call.ts'
 import { dropPartition, getLoadState } from './load-methods.ts'
 
 const SIDE = { id: 3, name: 'side' }

@@ -2,18 +2,24 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
-import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
-import { tableOf } from '../../../collections/executor/table.ts'
-import { hybridTime } from '../../../collections/hybrid-time.ts'
-import { encodeRecordBatch } from '../../../collections/record-batch.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { checkPartitionName } from '../../../collections/request/schema-rules.ts'
-import { fieldNamed } from '../../../collections/schema.ts'
-import { ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import { ofAllShards } from '../commits/split-write.ts'
-import { type Call, describedCollection, nameOf, type OfCollection, partitionOf } from '../service/call.ts'
-import { refuseOwnPartitions } from '../service/read-rows.ts'
+import { type Collection, collectionWithId } from '../../../state/tables/catalog/collections.ts'
+import { tableOf } from '../../../state/tables/executor/table.ts'
+import { hybridTime } from '../../../state/tables/hybrid-time.ts'
+import { encodeRecordBatch } from '../../../state/tables/record-batch.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { checkPartitionName } from '../../../state/tables/request/schema-rules.ts'
+import { fieldNamed } from '../../../state/tables/schema.ts'
+import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { ofAllShards } from '../../tables/commits/split-write.ts'
+import {
+  type Call,
+  describedCollection,
+  nameOf,
+  type OfCollection,
+  partitionOf,
+} from '../../tables/service/call.ts'
+import { refuseOwnPartitions } from '../../tables/service/read-rows.ts'
 import { change, type Method, OK } from './method.ts'
 
 const LoadState = { notExist: 0, notLoad: 1, loading: 2, loaded: 3 } as const

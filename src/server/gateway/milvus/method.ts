@@ -1,10 +1,10 @@
 /** The handlers of Milvus RPCs. Each decodes its request, calls the collection service, and encodes the reply. */
 
-import type { CollectionsChange } from '../../../collections/catalog/change.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { hybridTime } from '../../../collections/hybrid-time.ts'
 import { statusOf } from '../../../milvus/status.ts'
-import type { Call } from '../service/call.ts'
+import type { CollectionsChange } from '../../../state/tables/catalog/change.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { hybridTime } from '../../../state/tables/hybrid-time.ts'
+import type { Call } from '../../tables/service/call.ts'
 
 /** An RPC handler. Request fields keep their protocol names, and each handler declares those that it reads. */
 export type Method<Request> = (call: Call, request: Request) => Promise<object>

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
-import { DEFAULT_PRINCIPAL } from '../../access/authenticator.ts'
-import type { AuthenticatedContext, CallDispatcher } from '../service/call-dispatcher.ts'
+import { DEFAULT_PRINCIPAL } from '../../control/access/authenticator.ts'
+import type { AuthenticatedContext, CallDispatcher } from '../../tables/service/call-dispatcher.ts'
 import { createMilvusService } from './milvus-service.ts'
 
 test('a write leases memory for each of its cells', async () => {

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createMemoryAccess } from '../../../../sim/access/memory-access.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
 import type { Status } from '../../../milvus/status.ts'
-import type { CollectionParts } from '../service/call.ts'
-import { createCallDispatcher } from '../service/call-dispatcher.ts'
+import { NO_COLLECTIONS } from '../../../state/tables/catalog/collections.ts'
+import type { CollectionParts } from '../../tables/service/call.ts'
+import { createCallDispatcher } from '../../tables/service/call-dispatcher.ts'
 import { createMilvusService } from './milvus-service.ts'
 
 test('a failed write is retryable by clients only if it was certainly not applied', async () => {

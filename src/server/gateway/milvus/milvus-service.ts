@@ -7,25 +7,29 @@
  */
 
 import { Buffer } from 'node:buffer'
-import type { Access, Login, Origin, Principal } from '../../../auth/access.ts'
-import { AccessRefused } from '../../../auth/edits.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import type { HealthReport } from '../../../base/health-report.ts'
 import type { MemoryLeases } from '../../../base/memory-lease.ts'
-import type { RefusalKind } from '../../../collections/catalog/change.ts'
-import { countFilterValues } from '../../../collections/filter/limits.ts'
-import { LIBRARY_WORDING_HEADER } from '../../../collections/request/library-wording.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { refuseFields } from '../../../milvus/request-fields.ts'
+import { failedReply } from '../../../milvus/status.ts'
+import type { Access, Login, Origin, Principal } from '../../../state/auth/access.ts'
+import { AccessRefused } from '../../../state/auth/edits.ts'
+import type { RefusalKind } from '../../../state/tables/catalog/change.ts'
+import { countFilterValues } from '../../../state/tables/filter/limits.ts'
+import { LIBRARY_WORDING_HEADER } from '../../../state/tables/request/library-wording.ts'
 import {
   type FailureKind,
   PermissionDenied,
   RequestError,
-} from '../../../collections/request/request-error.ts'
-import type { Logger } from '../../../env/logger.ts'
-import { refuseFields } from '../../../milvus/request-fields.ts'
-import { failedReply } from '../../../milvus/status.ts'
-import { ChangeRefused } from '../collection-catalog.ts'
-import type { Metadata, PortContext } from '../service/call.ts'
-import { type AuthenticatedContext, type CallDispatcher, originOf } from '../service/call-dispatcher.ts'
+} from '../../../state/tables/request/request-error.ts'
+import { ChangeRefused } from '../../tables/collection-catalog.ts'
+import type { Metadata, PortContext } from '../../tables/service/call.ts'
+import {
+  type AuthenticatedContext,
+  type CallDispatcher,
+  originOf,
+} from '../../tables/service/call-dispatcher.ts'
 import { type Method, OK } from './method.ts'
 import { METHODS } from './method-table.ts'
 import { EXTENSION_METHODS } from './row-ids.ts'

@@ -4,10 +4,10 @@
  */
 import { Buffer } from 'node:buffer'
 import { HOLDFAST_VERSION } from '../../../base/version.ts'
-import { hybridTime } from '../../../collections/hybrid-time.ts'
 import { packLongs } from '../../../milvus/packed.ts'
-import { type Call, describedCollection, type OfCollection, partitionOf } from '../service/call.ts'
-import { countRows } from '../service/row-counts.ts'
+import { hybridTime } from '../../../state/tables/hybrid-time.ts'
+import { type Call, describedCollection, type OfCollection, partitionOf } from '../../tables/service/call.ts'
+import { countRows } from '../../tables/service/row-counts.ts'
 import { type Method, OK } from './method.ts'
 
 /** The Milvus version reported to clients, which use it to select features. */

@@ -3,18 +3,18 @@
  * of protocols/holdfast.proto add and drop them.
  */
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { REFERENCES_PROPERTY } from '../../../milvus/sharded-tables.ts'
 import {
   type Collection,
   type Collections,
   DELETE_ACTIONS,
-} from '../../../collections/catalog/collections.ts'
-import { declaredReference, referencesFrom } from '../../../collections/catalog/references.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { fieldNamed } from '../../../collections/schema.ts'
-import { REFERENCES_PROPERTY } from '../../../milvus/sharded-tables.ts'
-import { authorized } from '../service/authorize.ts'
-import { type Action, describedCollection, type OfCollection } from '../service/call.ts'
-import { ACTION_METHODS, addReference, dropReference } from '../service/define-references.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { declaredReference, referencesFrom } from '../../../state/tables/catalog/references.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { fieldNamed } from '../../../state/tables/schema.ts'
+import { authorized } from '../../tables/service/authorize.ts'
+import { type Action, describedCollection, type OfCollection } from '../../tables/service/call.ts'
+import { ACTION_METHODS, addReference, dropReference } from '../../tables/service/define-references.ts'
 import { type Method, OK } from './method.ts'
 
 type AddReferenceRequest = OfCollection & {

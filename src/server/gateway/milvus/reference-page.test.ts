@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
-import { checkIndex } from '../../../collections/catalog/index-types.ts'
-import { DataType, type Field } from '../../../collections/schema.ts'
+import { checkIndex } from '../../../state/tables/catalog/index-types.ts'
+import { DataType, type Field } from '../../../state/tables/schema.ts'
 import { METHODS } from './method-table.ts'
 
 const page = readFileSync(new URL('../../../../docs/reference/milvus.md', import.meta.url), 'utf8')

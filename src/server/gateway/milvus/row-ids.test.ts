@@ -1,8 +1,8 @@
 /** The version gate and the limits of key reservation. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Call } from '../service/call.ts'
-import { checkAutoIdMin } from '../statements/auto-ids.ts'
+import type { Call } from '../../tables/service/call.ts'
+import { checkAutoIdMin } from '../../tables/statements/auto-ids.ts'
 import type { Method } from './method.ts'
 import { EXTENSION_METHODS } from './row-ids.ts'
 

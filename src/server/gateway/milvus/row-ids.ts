@@ -1,7 +1,7 @@
 /** The table of the RPCs in protocols/holdfast.proto, and the one that reserves the primary keys of an autoID collection for an import. */
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { describedCollection, type OfCollection } from '../service/call.ts'
-import { reserveIds } from '../statements/auto-ids.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { describedCollection, type OfCollection } from '../../tables/service/call.ts'
+import { reserveIds } from '../../tables/statements/auto-ids.ts'
 import { type Method, OK } from './method.ts'
 import { addReferenceMethod, dropReferences } from './reference-methods.ts'
 

@@ -3,14 +3,19 @@
  * pinned and dropped by name until another collection takes the name.
  */
 
-import { collectionNamed } from '../../../collections/catalog/collections.ts'
-import { hybridTime } from '../../../collections/hybrid-time.ts'
-import { restoreJobNotFound } from '../../../collections/request/messages.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { type Call, callerRights, nameOf, type OfCollection } from '../service/call.ts'
-import { type SnapshotRef } from '../service/snapshot-calls.ts'
-import { checkName, checkSeconds, collectionNotFound, objectsMissing } from '../snapshots/find-snapshots.ts'
-import type { RestoreInfo, RestoreState } from '../snapshots/snapshot-info.ts'
+import { collectionNamed } from '../../../state/tables/catalog/collections.ts'
+import { hybridTime } from '../../../state/tables/hybrid-time.ts'
+import { restoreJobNotFound } from '../../../state/tables/request/messages.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import {
+  checkName,
+  checkSeconds,
+  collectionNotFound,
+  objectsMissing,
+} from '../../backup/snapshots/find-snapshots.ts'
+import { type Call, callerRights, nameOf, type OfCollection } from '../../tables/service/call.ts'
+import { type SnapshotRef } from '../../tables/service/snapshot-calls.ts'
+import type { RestoreInfo, RestoreState } from '../../tables/service/snapshot-info.ts'
 import { type Method, OK } from './method.ts'
 
 const PROTECTION_SECONDS_MAX = 7 * 86_400

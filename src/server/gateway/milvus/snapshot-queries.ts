@@ -6,14 +6,14 @@
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
 import { SNAPSHOT_HEADER } from '../../../milvus/sharded-tables.ts'
-import { fingerprintOf } from '../read-snapshots.ts'
-import { type Call, databaseOf, type OfCollection } from '../service/call.ts'
-import { requireLoaded } from '../service/read-rows.ts'
-import { shardNumbers } from '../statements/shard-routing.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { fingerprintOf } from '../../tables/read-snapshots.ts'
+import { type Call, databaseOf, type OfCollection } from '../../tables/service/call.ts'
+import { requireLoaded } from '../../tables/service/read-rows.ts'
+import { shardNumbers } from '../../tables/statements/shard-routing.ts'
 
 const HEADER = /^(open|read|close):([\w-]{1,64})$/
 const ALL_ROWS = { expression: '', values: new Map(), partitions: null }

@@ -8,23 +8,23 @@ import {
   fieldWithId,
   type Properties,
   type UniqueRule,
-} from '../../../collections/catalog/collections.ts'
-import { checkColumns } from '../../../collections/catalog/compound-indexes.ts'
-import { constraintsOf, UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { checkColumns } from '../../../state/tables/catalog/compound-indexes.ts'
+import { constraintsOf, UNIQUE_PROPERTY } from '../../../state/tables/catalog/constraints.ts'
 import {
   declaredOptions,
   joinOptions,
   parseRule,
   splitOptions,
-} from '../../../collections/catalog/unique-declarations.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { isIndexable } from '../../../collections/scalar-index/key-column.ts'
-import { DataType, fieldNamed, type Schema } from '../../../collections/schema.ts'
-import { authorized } from '../service/authorize.ts'
-import { type Action, type Call, describedCollection, type OfCollection } from '../service/call.ts'
-import { creationOf, type NewCollection } from '../service/define-collections.ts'
-import { addUnique, addUniqueIfEmpty, requireUniqueSupport } from '../service/define-constraints.ts'
-import { createOrRepeat } from '../service/repeated-creation.ts'
+} from '../../../state/tables/catalog/unique-declarations.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { isIndexable } from '../../../state/tables/scalar-index/key-column.ts'
+import { DataType, fieldNamed, type Schema } from '../../../state/tables/schema.ts'
+import { authorized } from '../../tables/service/authorize.ts'
+import { type Action, type Call, describedCollection, type OfCollection } from '../../tables/service/call.ts'
+import { creationOf, type NewCollection } from '../../tables/service/define-collections.ts'
+import { addUnique, addUniqueIfEmpty, requireUniqueSupport } from '../../tables/service/define-constraints.ts'
+import { createOrRepeat } from '../../tables/service/repeated-creation.ts'
 
 export function withUniqueProperty(collection: Collection): Properties {
   const lists = constraintsOf(collection)

@@ -1,9 +1,13 @@
 /** Redis ACL on whole nodes in the simulated world: scripts through a follower, revocation, and escalation attempts. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../sim/cluster/scenario.ts'
-import { connectScenarioClient, leaderOf, type ScenarioClient } from '../../../sim/cluster/scenario-client.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import {
+  connectScenarioClient,
+  leaderOf,
+  type ScenarioClient,
+} from '../../../../sim/cluster/scenario-client.ts'
+import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
 
 const LOST = '(connection lost)'
 const NO_KEY = 'NOPERM No permissions to access a key'

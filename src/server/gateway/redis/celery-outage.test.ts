@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../sim/cluster/scenario.ts'
-import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../../sim/cluster/scenario-client.ts'
 
 const CLOSED = /^\(connection lost\)$/
 const FAILED = /^CLUSTERDOWN|outcomeUnknown/

@@ -4,10 +4,11 @@
  *
  * Celery does not identify itself. It is recognised by its client library and by the default key names of its transport, Kombu.
  */
-import { commandKeys } from '../../kv/command-keys.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
-import type { DataRequest } from '../../redis/data-request.ts'
-import type { RedisSession } from '../../redis/redis-session.ts'
+
+import type { DataRequest } from '../../../redis/data-request.ts'
+import type { RedisSession } from '../../../redis/redis-session.ts'
+import { commandKeys } from '../../../state/keys/command-keys.ts'
+import { isError, type Reply } from '../../../state/keys/reply.ts'
 
 type Respond = (reply: Reply) => void
 

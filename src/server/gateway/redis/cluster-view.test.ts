@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeGroupId, makeReplicaId, type NodeId, type ReplicaId } from '../../base/ids.ts'
-import { type Catalog, shareSlots } from '../../cluster/catalog.ts'
-import { clusterFacts, nodeLines, slotRows } from '../../redis/cluster-view.ts'
+import { makeGroupId, makeReplicaId, type NodeId, type ReplicaId } from '../../../base/ids.ts'
+import { clusterFacts, nodeLines, slotRows } from '../../../redis/cluster-view.ts'
+import { type Catalog, shareSlots } from '../../../state/cluster/catalog.ts'
 import { buildClusterView, type ClusterSources } from './cluster-view.ts'
 
 const CLUSTER = 'c'.repeat(32)

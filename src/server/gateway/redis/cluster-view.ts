@@ -1,8 +1,8 @@
 /** This node's view of the cluster, in the terms of the Redis Cluster protocol (redis/cluster-view.ts). */
-import type { GroupId, NodeId, ReplicaId } from '../../base/ids.ts'
-import type { Catalog, Endpoint, NodeRecord } from '../../cluster/catalog.ts'
-import type { ClusterNode, ClusterShard, ClusterView } from '../../redis/cluster-view.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import type { GroupId, NodeId, ReplicaId } from '../../../base/ids.ts'
+import type { ClusterNode, ClusterShard, ClusterView } from '../../../redis/cluster-view.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { Catalog, Endpoint, NodeRecord } from '../../../state/cluster/catalog.ts'
 
 export type ClusterSources = {
   readonly self: ReplicaId

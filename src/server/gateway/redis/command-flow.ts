@@ -4,11 +4,11 @@
  *
  * The size of a reply is predicted from the connection's earlier replies to the same command.
  */
-import type { Clock } from '../../env/clock.ts'
-import type { Reply } from '../../kv/reply.ts'
-import { estimateReplyBytes } from '../../kv/reply-size.ts'
-import { needsLua } from '../../kv/script/script-names.ts'
-import { type DataRequest, type ParsedCommand, rowBytesOf } from '../../redis/data-request.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { type DataRequest, type ParsedCommand, rowBytesOf } from '../../../redis/data-request.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
+import { estimateReplyBytes } from '../../../state/keys/reply-size.ts'
+import { needsLua } from '../../../state/keys/script/script-names.ts'
 import { CommandWindow } from './command-window.ts'
 import { ScriptPacing, type ScriptRun } from './script-pacing.ts'
 

@@ -5,7 +5,7 @@
  * The window adapts to the measured latency, like TCP Vegas: it covers the round trip without queueing, plus a small
  * backlog. It adapts only while commands wait for it, so a short pipeline costs no clock reading.
  */
-import type { Clock } from '../../env/clock.ts'
+import type { Clock } from '../../../env/clock.ts'
 
 /** The minimum window size. One unit is the cost of one small command. */
 const WINDOW_UNITS_MIN = 128

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../sim/cluster/scenario.ts'
-import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient } from '../../../../sim/cluster/scenario-client.ts'
+import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
 
 async function begin(nodes: number, node = {}) {
   const scenario = await startScenario({ seed: 'databases', nodes, node })

@@ -1,10 +1,10 @@
 /** Bulk clients on simulated nodes whose WAL takes only a few commands per sync. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
-import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
-import { leaderOf } from '../../../sim/cluster/scenario-client.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../replica/common/group-options.ts'
+import type { ClientReply } from '../../../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
+import { leaderOf } from '../../../../sim/cluster/scenario-client.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../replica/common/group-options.ts'
 
 const TIMEOUT_MS = 10_000
 const INCR = ['INCR', 'n']

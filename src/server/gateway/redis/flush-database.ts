@@ -1,12 +1,12 @@
 /**
- * FLUSHDB at the gateway. If a group refuses because the database is too large for one command (kv/keyspace/flush.ts), the keys are
+ * FLUSHDB at the gateway. If a group refuses because the database is too large for one command (state/keys/keyspace/flush.ts), the keys are
  * deleted in batches. That is not atomic, but every key that existed before the command is gone when it returns.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { MEMORY_LIMIT_EXCEEDED } from '../../kv/command-limits.ts'
-import { FLUSH_TOO_LARGE } from '../../kv/keyspace/flush.ts'
-import { isError, OK, type Reply } from '../../kv/reply.ts'
-import { internalCommand, type ParsedCommand } from '../../redis/data-request.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { internalCommand, type ParsedCommand } from '../../../redis/data-request.ts'
+import { MEMORY_LIMIT_EXCEEDED } from '../../../state/keys/command-limits.ts'
+import { FLUSH_TOO_LARGE } from '../../../state/keys/keyspace/flush.ts'
+import { isError, OK, type Reply } from '../../../state/keys/reply.ts'
 
 const BATCH_KEYS = '1000'
 

@@ -1,19 +1,19 @@
 /**
  * Calls between the Redis gateways of a cluster, for pub/sub, blocking commands, key reservations and client tracking. A request is the array
- * `[method, arguments…]` and a response is any reply, both in the encoding of kv/reply-codec.ts.
+ * `[method, arguments…]` and a response is any reply, both in the encoding of state/keys/reply-codec.ts.
  *
  * Failure model: a call is made once. An unreachable peer gives no response.
  */
 
-import { MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import type { ReplicaId } from '../../base/ids.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Reply } from '../../kv/reply.ts'
-import { decodeReply, encodeReply } from '../../kv/reply-codec.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import { timedRequest } from '../../replica/transport/timed-request.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { ReplicaId } from '../../../base/ids.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import { timedRequest } from '../../../replica/transport/timed-request.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
+import { decodeReply, encodeReply } from '../../../state/keys/reply-codec.ts'
 
 const TIMEOUT_MS = 1_000
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { KvCommand } from '../../kv/command.ts'
-import { error, type Reply } from '../../kv/reply.ts'
-import type { OperationFailure } from '../routing/operation.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { error, type Reply } from '../../../state/keys/reply.ts'
+import type { OperationFailure } from '../../routing/operation.ts'
 import { OrderedCommand } from './command-order.ts'
 import { GatheredReplies } from './gathered-replies.ts'
 

@@ -1,8 +1,8 @@
 /** Gathers the replies of a command that spans several groups, and combines them with `merge` after the last one. */
-import type { KvCommand } from '../../kv/command.ts'
-import { isError, type Reply } from '../../kv/reply.ts'
-import { isOutOfScope } from '../../kv/slots/out-of-scope.ts'
-import type { OperationFailure, OperationResponder } from '../routing/operation.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { isError, type Reply } from '../../../state/keys/reply.ts'
+import { isOutOfScope } from '../../../state/keys/slots/out-of-scope.ts'
+import type { OperationFailure, OperationResponder } from '../../routing/operation.ts'
 import type { OrderedCommand } from './command-order.ts'
 
 export type GatheredRepliesOptions = {

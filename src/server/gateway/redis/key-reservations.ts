@@ -3,13 +3,13 @@
  *
  * Failure model: every gateway keeps the reservations in memory. One that is lost or expires only costs another attempt.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { Queue } from '../../base/containers/queue.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { WatchedKey } from '../../kv/command.ts'
-import { commandKeys } from '../../kv/command-keys.ts'
-import { isLoggedScriptCommand } from '../../kv/script/script-names.ts'
-import type { ParsedCommand } from '../../redis/data-request.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { Queue } from '../../../base/containers/queue.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import type { ParsedCommand } from '../../../redis/data-request.ts'
+import type { WatchedKey } from '../../../state/keys/command.ts'
+import { commandKeys } from '../../../state/keys/command-keys.ts'
+import { isLoggedScriptCommand } from '../../../state/keys/script/script-names.ts'
 import type { PopGate } from './blocking/pop-gate.ts'
 import { asList, asNumber, asText, type GatewayPeers } from './gateway-peers.ts'
 

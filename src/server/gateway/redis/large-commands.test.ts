@@ -1,10 +1,10 @@
 /** Large commands in a simulated cluster. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../sim/cluster/scenario.ts'
-import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../replica/common/group-options.ts'
-import { FILTER_SCAN_LIMITS } from '../../replica/state/store-limits.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../../sim/cluster/scenario-client.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../replica/common/group-options.ts'
+import { FILTER_SCAN_LIMITS } from '../../../replica/state/store-limits.ts'
 
 test('every replica reaches the same state after a large command, also after a restart', async () => {
   const scenario = await startScenario({ seed: 'parts', nodes: 3 })

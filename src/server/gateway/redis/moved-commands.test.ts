@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { error } from '../../kv/reply.ts'
+import { error } from '../../../state/keys/reply.ts'
 import { MovedCommands } from './moved-commands.ts'
 
 const MOVING = error('TRYAGAIN slots of this command are moving to another group')

@@ -5,12 +5,12 @@
  * Resubmission starts only once all other in-flight commands are answered. If the slots did not move after
  * all, a later write may already have executed. The refused write must not be applied after it, so it fails.
  */
-import { backoff } from '../../base/backoff.ts'
-import type { GroupId } from '../../base/ids.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import type { ErrorReply } from '../../kv/reply.ts'
-import { peerOfRefusal } from '../../kv/slots/out-of-scope.ts'
+import { backoff } from '../../../base/backoff.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import type { ErrorReply } from '../../../state/keys/reply.ts'
+import { peerOfRefusal } from '../../../state/keys/slots/out-of-scope.ts'
 import type { OrderedCommand, RedirectQueue } from './command-order.ts'
 import { slotsOf } from './request-route.ts'
 

@@ -2,9 +2,9 @@
  * Reserves a position in a connection's command order for a request that is not built yet, such as an atomic commit of
  * keys that is still being checked. Later requests wait here until the position is released.
  */
-import { Queue } from '../../base/containers/queue.ts'
-import type { Reply } from '../../kv/reply.ts'
-import type { DataRequest, ReservedPosition } from '../../redis/data-request.ts'
+import { Queue } from '../../../base/containers/queue.ts'
+import type { DataRequest, ReservedPosition } from '../../../redis/data-request.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
 import type { PopGate } from './blocking/pop-gate.ts'
 
 export class PositionGate {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimClock } from '../../../sim/world/clock.ts'
-import { createScheduler } from '../../../sim/world/scheduler.ts'
-import type { ConnectionLimits } from '../../env/network.ts'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
+import type { ConnectionLimits } from '../../../env/network.ts'
 import { ReadAhead } from './read-ahead.ts'
 
 test('a paused socket is read only while replies stall, and under memory pressure only to break a deadlock', async () => {

@@ -8,8 +8,8 @@
  * Failure model: after `DEADLOCK_MS` the node resumes reading regardless, so a pipeline beyond the memory budget gets an
  * error instead of hanging.
  */
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { Connection } from '../../env/network.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import type { Connection } from '../../../env/network.ts'
 
 const POLL_MS = 100
 const DEADLOCK_MS = 30_000

@@ -6,9 +6,9 @@
  * read has no predecessor to contradict and keeps its reply, which guarantees progress.
  */
 
-import { Queue } from '../../base/containers/queue.ts'
-import type { GroupId } from '../../base/ids.ts'
-import type { Reply } from '../../kv/reply.ts'
+import { Queue } from '../../../base/containers/queue.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
 
 /** The limit on replies that wait for an earlier read. Further ones are discarded. */
 const HELD_BYTES_MAX = 8 * 1024 * 1024

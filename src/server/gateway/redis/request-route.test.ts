@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeGroupId, SLOT_COUNT } from '../../base/ids.ts'
-import { type Catalog, shareSlots } from '../../cluster/catalog.ts'
-import { error, type Reply } from '../../kv/reply.ts'
-import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
-import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
+import { makeGroupId, SLOT_COUNT } from '../../../base/ids.ts'
+import type { DataRequest, ParsedCommand } from '../../../redis/data-request.ts'
+import { REDIS_COMMANDS } from '../../../redis/redis-commands.ts'
+import { type Catalog, shareSlots } from '../../../state/cluster/catalog.ts'
+import { error, type Reply } from '../../../state/keys/reply.ts'
 import { mergeReplies, type RequestRoute, routeOf } from './request-route.ts'
 
 /** Group 1 has slots up to 5460, group 2 those up to 10922, group 3 the rest. */

@@ -7,25 +7,25 @@
  * pattern fixes the slot goes only to that slot's group.
  */
 
-import { isBucketShard, isBucketSlot, slotOfShard } from '../../base/buckets.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import type { GroupId } from '../../base/ids.ts'
-import { type Catalog, groupOfSlot } from '../../cluster/catalog.ts'
-import { slotOfPattern } from '../../kv/keyspace/glob.ts'
-import { parseCursor, parseScanOptions } from '../../kv/keyspace/scan.ts'
-import { scanPositionOfSlot } from '../../kv/record-keys.ts'
-import { type ErrorReply, error, isError, OK, type Reply } from '../../kv/reply.ts'
-import { slotOf } from '../../kv/slot.ts'
+import { isBucketShard, isBucketSlot, slotOfShard } from '../../../base/buckets.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { DataRequest, ParsedCommand } from '../../../redis/data-request.ts'
+import { type Catalog, groupOfSlot } from '../../../state/cluster/catalog.ts'
+import { slotOfPattern } from '../../../state/keys/keyspace/glob.ts'
+import { parseCursor, parseScanOptions } from '../../../state/keys/keyspace/scan.ts'
+import { scanPositionOfSlot } from '../../../state/keys/record-keys.ts'
+import { type ErrorReply, error, isError, OK, type Reply } from '../../../state/keys/reply.ts'
+import { slotOf } from '../../../state/keys/slot.ts'
 import {
   CROSS_SLOT,
   isAboutAllKeys,
   isScan,
   slotOfCursor,
   slotsOfCommand,
-} from '../../kv/slots/command-slots.ts'
-import { OF_SLOTS, SLOTS_ARE_ELSEWHERE } from '../../kv/slots/out-of-scope.ts'
-import { formatSlots } from '../../kv/slots/scope.ts'
-import type { DataRequest, ParsedCommand } from '../../redis/data-request.ts'
+} from '../../../state/keys/slots/command-slots.ts'
+import { OF_SLOTS, SLOTS_ARE_ELSEWHERE } from '../../../state/keys/slots/out-of-scope.ts'
+import { formatSlots } from '../../../state/keys/slots/scope.ts'
 
 export type RequestRoute =
   | { readonly kind: 'group'; readonly group: GroupId; readonly request: DataRequest }

@@ -3,10 +3,10 @@
  * because it charges every script the same. A script that is not known to be quick therefore holds back the connection's later
  * writes until its reply arrives.
  */
-import type { Clock } from '../../env/clock.ts'
-import { needsLua } from '../../kv/script/script-names.ts'
-import { hashKey } from '../../kv/slot.ts'
-import type { DataRequest } from '../../redis/data-request.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { DataRequest } from '../../../redis/data-request.ts'
+import { needsLua } from '../../../state/keys/script/script-names.ts'
+import { hashKey } from '../../../state/keys/slot.ts'
 
 /** A script whose reply takes this long counts as slow. It is well above the latency of a short script on a busy host. */
 const SLOW_MS = 500

@@ -1,7 +1,7 @@
 /** Publishes Sentinel's events to this node's subscribers. It polls the cluster view only while there are subscribers. */
-import type { Clock, Timer } from '../../env/clock.ts'
-import { type SentinelView, sentinelEvents } from '../../redis/sentinel-view.ts'
-import type { Subscriptions } from '../../redis/subscriptions.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import { type SentinelView, sentinelEvents } from '../../../redis/sentinel-view.ts'
+import type { Subscriptions } from '../../../redis/subscriptions.ts'
 
 const POLL_MS = 200
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../sim/cluster/scenario.ts'
-import { connectScenarioClient, leaderOf } from '../../../sim/cluster/scenario-client.ts'
-import { REDIS_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
+import { startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../../sim/cluster/scenario-client.ts'
+import { REDIS_PORT, type SimNode } from '../../../../sim/cluster/sim-node.ts'
 
 test('sentinels report the leader, announce a new leader, and return an error without a majority', async () => {
   const scenario = await startScenario({ seed: 'sentinel', nodes: 3, node: { sentinelName: 'main' } })

@@ -7,23 +7,23 @@
  * results are invalid, but the next attempt finds the fetched records in memory.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import {
   COMMAND_READ_BYTES_MAX,
   type KeyRange,
   type MachineView,
   partOf,
   type RangePart,
-} from '../../base/machine.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { memoryLimits } from '../../kv/command-limits.ts'
-import { mayBeAbsent, pageKeysAround } from '../../kv/record-keys.ts'
-import type { Message, Receivers } from '../../redis/subscriptions.ts'
-import { ExecutionView } from '../../replica/apply/execution.ts'
-import type { PreparationBatch } from '../../replica/apply/preparation.ts'
-import { inSmallSteps } from '../../replica/memory/read-memory.ts'
-import { type Guard, IO_BATCH_LIMITS } from '../../replica/state/engine-fetch.ts'
+} from '../../../base/machine.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { Message, Receivers } from '../../../redis/subscriptions.ts'
+import { ExecutionView } from '../../../replica/apply/execution.ts'
+import type { PreparationBatch } from '../../../replica/apply/preparation.ts'
+import { inSmallSteps } from '../../../replica/memory/read-memory.ts'
+import { type Guard, IO_BATCH_LIMITS } from '../../../replica/state/engine-fetch.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { memoryLimits } from '../../../state/keys/command-limits.ts'
+import { mayBeAbsent, pageKeysAround } from '../../../state/keys/record-keys.ts'
 
 /** How long the batch may run before the event loop gets a turn. */
 const SLICE_MS = 5

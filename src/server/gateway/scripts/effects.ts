@@ -2,7 +2,7 @@
  * Executes commands on staged state and records those that wrote or published. Applying the recorded commands as
  * one transaction, with the same context, repeats exactly those writes on every replica.
  */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import {
   COMMAND_READ_BYTES_MAX,
   COMMAND_WRITE_BYTES_MAX,
@@ -10,17 +10,17 @@ import {
   type Machine,
   type MachineEvent,
   type MachineView,
-} from '../../base/machine.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED, memoryLimits } from '../../kv/command-limits.ts'
-import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../kv/errors.ts'
-import type { KeyPlaceCache, KvContext } from '../../kv/key-places.ts'
-import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
-import { replyBytes } from '../../kv/reply-size.ts'
-import { stepSeed } from '../../kv/transactions/execute-transaction.ts'
-import { ReadLedger } from '../../kv/transactions/read-ledger.ts'
-import { StagedView } from '../../kv/transactions/staged-view.ts'
-import { transactionCommandsMax } from '../../kv/transactions/transaction-limits.ts'
+} from '../../../base/machine.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED, memoryLimits } from '../../../state/keys/command-limits.ts'
+import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../../../state/keys/errors.ts'
+import type { KeyPlaceCache, KvContext } from '../../../state/keys/key-places.ts'
+import { type ErrorReply, error, type Reply } from '../../../state/keys/reply.ts'
+import { replyBytes } from '../../../state/keys/reply-size.ts'
+import { stepSeed } from '../../../state/keys/transactions/execute-transaction.ts'
+import { ReadLedger } from '../../../state/keys/transactions/read-ledger.ts'
+import { StagedView } from '../../../state/keys/transactions/staged-view.ts'
+import { transactionCommandsMax } from '../../../state/keys/transactions/transaction-limits.ts'
 
 /**
  * The maximum size of effects whose staged result the leader reuses at apply. It is far below the limits on the reads,

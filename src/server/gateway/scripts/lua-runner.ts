@@ -7,12 +7,12 @@
  * repeated. Restarts are safe because the writes of an attempt are only staged.
  */
 
-import type { ByteString } from '../../base/bytes.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import { USER_TEXT_FIELD } from '../../env/logger.ts'
-import type { LuaJob, LuaOutcome, LuaRuntime } from '../../env/lua.ts'
-import { type ErrorReply, error, type Reply } from '../../kv/reply.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { USER_TEXT_FIELD } from '../../../env/logger.ts'
+import type { LuaJob, LuaOutcome, LuaRuntime } from '../../../env/lua.ts'
+import { type ErrorReply, error, type Reply } from '../../../state/keys/reply.ts'
 import { type BatchState, CANCELLED } from './batch-state.ts'
 import type { ScriptCalls } from './script-calls.ts'
 

@@ -2,30 +2,33 @@
  * Turns a batch of commands into what the leader logs. The commands run in order on staged state, and each one that
  * contains a script becomes a transaction of its writes together with its reply.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { redisErrorLine } from '../../base/errors/error-edges.ts'
-import type { Context, Done, Machine } from '../../base/machine.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { ClientCommand, KvCommand, TransactionCommand } from '../../kv/command.ts'
-import { transactionSlot } from '../../kv/command-keys.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { redisErrorLine } from '../../../base/errors/error-edges.ts'
+import type { Context, Done, Machine } from '../../../base/machine.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Receivers } from '../../../redis/subscriptions.ts'
+import type { PreparationBatch } from '../../../replica/apply/preparation.ts'
+import type { ClientCommand, KvCommand, TransactionCommand } from '../../../state/keys/command.ts'
+import { transactionSlot } from '../../../state/keys/command-keys.ts'
 import {
   exceedsWriteLimit,
   MEMORY_LIMIT_EXCEEDED,
   memoryLimits,
   READ_COST,
   REPLY_WEIGHT,
-} from '../../kv/command-limits.ts'
-import { kvCommands } from '../../kv/command-table.ts'
-import { readU64, VERSION_COUNTER_KEY } from '../../kv/record-keys.ts'
-import { type ErrorReply, error, type Reply, status } from '../../kv/reply.ts'
-import { replyBytes } from '../../kv/reply-size.ts'
-import { needsLua } from '../../kv/script/script-names.ts'
-import { isOutOfScope, outOfScope, SLOTS_ARE_ELSEWHERE } from '../../kv/slots/out-of-scope.ts'
-import { type Scope, scopeOf } from '../../kv/slots/scope.ts'
-import { REPLY_TOO_LARGE, TRANSACTION_REPLY_BYTES_MAX } from '../../kv/transactions/execute-transaction.ts'
-import { StagedView } from '../../kv/transactions/staged-view.ts'
-import type { Receivers } from '../../redis/subscriptions.ts'
-import type { PreparationBatch } from '../../replica/apply/preparation.ts'
+} from '../../../state/keys/command-limits.ts'
+import { kvCommands } from '../../../state/keys/command-table.ts'
+import { readU64, VERSION_COUNTER_KEY } from '../../../state/keys/record-keys.ts'
+import { type ErrorReply, error, type Reply, status } from '../../../state/keys/reply.ts'
+import { replyBytes } from '../../../state/keys/reply-size.ts'
+import { needsLua } from '../../../state/keys/script/script-names.ts'
+import { isOutOfScope, outOfScope, SLOTS_ARE_ELSEWHERE } from '../../../state/keys/slots/out-of-scope.ts'
+import { type Scope, scopeOf } from '../../../state/keys/slots/scope.ts'
+import {
+  REPLY_TOO_LARGE,
+  TRANSACTION_REPLY_BYTES_MAX,
+} from '../../../state/keys/transactions/execute-transaction.ts'
+import { StagedView } from '../../../state/keys/transactions/staged-view.ts'
 import { BatchState, CANCELLED } from './batch-state.ts'
 import { Effects } from './effects.ts'
 import type { Ownership } from './script-calls.ts'

@@ -1,9 +1,9 @@
 /** Checks the commands of a script against the ACL rules that the caller's gateway sent with it. */
-import type { ByteString } from '../../base/bytes.ts'
-import type { ScriptCaller } from '../../kv/command.ts'
-import type { CommandInfo } from '../../kv/command-info.ts'
-import type { Denial } from '../../redis/acl/denial.ts'
-import { RuleChecker } from '../../redis/acl/rule-checker.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Denial } from '../../../redis/acl/denial.ts'
+import { RuleChecker } from '../../../redis/acl/rule-checker.ts'
+import type { ScriptCaller } from '../../../state/keys/command.ts'
+import type { CommandInfo } from '../../../state/keys/command-info.ts'
 
 export type ScriptDenial = {
   readonly caller: ScriptCaller

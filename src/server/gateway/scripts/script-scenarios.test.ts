@@ -1,14 +1,14 @@
 /** Scripts on whole nodes in the simulated world: batching, failover, runaway scripts and several groups. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { ClientReply } from '../../../sim/cluster/redis-client.ts'
-import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
-import { connectScenarioClient } from '../../../sim/cluster/scenario-client.ts'
-import { SimLua } from '../../../sim/cluster/sim-lua.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { SCRIPT_SLOT } from '../../kv/script/script-names.ts'
-import { slotOf } from '../../kv/slot.ts'
-import { DEFAULT_GROUP_OPTIONS } from '../../replica/common/group-options.ts'
+import type { ClientReply } from '../../../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient } from '../../../../sim/cluster/scenario-client.ts'
+import { SimLua } from '../../../../sim/cluster/sim-lua.ts'
+import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
+import { DEFAULT_GROUP_OPTIONS } from '../../../replica/common/group-options.ts'
+import { SCRIPT_SLOT } from '../../../state/keys/script/script-names.ts'
+import { slotOf } from '../../../state/keys/slot.ts'
 import { prepareBatch } from './script-batch.ts'
 
 const INCREMENT = "local n = (redis.call('get', KEYS[1]) or 0) + 1 redis.call('set', KEYS[1], n) return n"

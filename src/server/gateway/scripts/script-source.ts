@@ -1,9 +1,9 @@
 /** Parses the `#!lua` line of scripts and function libraries, and keeps parsed sources by SHA-1. */
 import { createHash } from 'node:crypto'
-import type { ByteString } from '../../base/bytes.ts'
-import type { LuaCode } from '../../env/lua.ts'
-import { type ErrorReply, error } from '../../kv/reply.ts'
-import { splitInlineRequest } from '../../redis/resp/inline-request.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { LuaCode } from '../../../env/lua.ts'
+import { splitInlineRequest } from '../../../redis/resp/inline-request.ts'
+import { type ErrorReply, error } from '../../../state/keys/reply.ts'
 
 export const SOURCE_BYTES_MAX = 4 * 1024 * 1024
 const CACHE_BYTES_MAX = 16 * 1024 * 1024

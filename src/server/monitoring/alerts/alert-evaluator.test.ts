@@ -11,7 +11,7 @@ import {
   STEP_SECONDS,
   STEPS,
   toMetrics,
-} from '../../../test/support/alert-scenarios.ts'
+} from '../../../../test/support/alert-scenarios.ts'
 import { AlertEvaluator, SAMPLE_PAUSE_MS_MAX } from './alert-evaluator.ts'
 import type { AlertRule } from './alert-rule.ts'
 import { ALERT_RULES } from './alert-rules.ts'

@@ -5,7 +5,7 @@
  * a leader. It is pending until its condition has held continuously for `forMs`, then fires until the value
  * passes `clearsAt`. A missing or NaN series raises no alert, and clears an existing one.
  */
-import type { Labels, Metric } from '../monitoring/metrics-text.ts'
+import type { Labels, Metric } from '../../common/metrics-text.ts'
 import { type AlertRule, type AlertValue, isBeyond } from './alert-rule.ts'
 
 /**

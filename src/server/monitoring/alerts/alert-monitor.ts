@@ -2,10 +2,10 @@
  * The alerts of one node. Evaluates its metrics periodically, logs when an alert fires or clears, notifies
  * the webhook if there is one, and lists the firing alerts.
  */
-import { isoTime } from '../../base/display/iso-time.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { Labels, Metric } from '../monitoring/metrics-text.ts'
+import { isoTime } from '../../../base/display/iso-time.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Labels, Metric } from '../../common/metrics-text.ts'
 import { type AlertChange, AlertEvaluator } from './alert-evaluator.ts'
 import type { AlertSeverity } from './alert-rule.ts'
 import { alertRules } from './alert-rules.ts'

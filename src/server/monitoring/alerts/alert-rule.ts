@@ -2,7 +2,7 @@
  * The type of an alert rule (alert-rules.ts). It is simple enough that the built-in evaluator and Prometheus
  * reach the same result; a test compares them.
  */
-import type { Labels } from '../monitoring/metrics-text.ts'
+import type { Labels } from '../../common/metrics-text.ts'
 
 export type AlertSeverity = 'warning' | 'critical'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { toMetrics } from '../../../test/support/alert-scenarios.ts'
+import { toMetrics } from '../../../../test/support/alert-scenarios.ts'
 import { AlertEvaluator } from './alert-evaluator.ts'
 import { ALERT_RULES, alertRules } from './alert-rules.ts'
 

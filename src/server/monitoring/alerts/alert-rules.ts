@@ -5,7 +5,7 @@
  * An alert requires operator action. `forMs` outlasts conditions that resolve themselves quickly, such as an
  * election or a node restart.
  */
-import { CLOCK_SET_BACK } from '../control/clock-set-back.ts'
+import { CLOCK_SET_BACK } from '../../control/clock-set-back.ts'
 import type { AlertRule, AlertValue } from './alert-rule.ts'
 import { type AlertThresholds, applyThresholds, showLimit } from './alert-thresholds.ts'
 import { BACKUP_RULES } from './backup-rules.ts'

@@ -1,12 +1,12 @@
 /** The receiver may hang, refuse or be down. It gets the notifications when it recovers, and the node never waits for it. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimClock } from '../../../sim/world/clock.ts'
-import { createSimLog } from '../../../sim/world/logger.ts'
-import { createSimRandom } from '../../../sim/world/random.ts'
-import { createScheduler } from '../../../sim/world/scheduler.ts'
-import { toMetrics } from '../../../test/support/alert-scenarios.ts'
-import { NetworkFault } from '../../env/network.ts'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { createSimLog } from '../../../../sim/world/logger.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
+import { toMetrics } from '../../../../test/support/alert-scenarios.ts'
+import { NetworkFault } from '../../../env/network.ts'
 import { AlertMonitor } from './alert-monitor.ts'
 import { AlertWebhook, WAITING_MAX } from './alert-webhook.ts'
 

@@ -5,13 +5,13 @@
  * Failure model: the receiver may be down, slow or faulty; the node never waits for it. Only the latest
  * notification of each alert is kept. It is retried with backoff until it is delivered or expires.
  */
-import { backoff } from '../../base/backoff.ts'
-import { isoTime } from '../../base/display/iso-time.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import type { HttpClient } from '../../env/http.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { Random } from '../../env/random.ts'
+import { backoff } from '../../../base/backoff.ts'
+import { isoTime } from '../../../base/display/iso-time.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import type { HttpClient } from '../../../env/http.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
 import type { AlertChange } from './alert-evaluator.ts'
 
 /** The limit of undelivered notifications. Beyond it, the oldest is dropped. */

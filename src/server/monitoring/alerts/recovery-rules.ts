@@ -1,5 +1,5 @@
 /** The alerts about replica recoveries that cannot finish, one for each obstacle. `holdfast doctor` uses the same texts. */
-import { OUTPACED_MS, type RecoveryObstacle, STALLED_MS } from '../monitoring/recovery-meter.ts'
+import { OUTPACED_MS, type RecoveryObstacle, STALLED_MS } from '../recovery-meter.ts'
 import type { AlertRule } from './alert-rule.ts'
 import { showLimit } from './alert-thresholds.ts'
 

@@ -3,13 +3,13 @@
  *
  * Only the proof describes what a store holds now, so no other row calls a backup sound.
  */
-import { redactText } from '../../base/display/redaction.ts'
-import { showDuration } from '../../base/display/show-quantity.ts'
-import type { BackupView } from '../../dashboard/state.ts'
-import { timeOfName } from '../../storage/backup/backup-name.ts'
-import type { ProofStatus } from '../backup/backup-status.ts'
-import { describeProof, proofStateOf } from '../backup/describe-proof.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
+import { redactText } from '../../../base/display/redaction.ts'
+import { showDuration } from '../../../base/display/show-quantity.ts'
+import type { BackupView } from '../../../dashboard/state.ts'
+import { timeOfName } from '../../backup/format/backup-name.ts'
+import type { ProofStatus } from '../../backup/service/backup-status.ts'
+import { describeProof, proofStateOf } from '../../backup/service/describe-proof.ts'
+import type { NodeStatus } from '../node-status.ts'
 
 /** The proofs by their location. */
 type Proofs = ReadonlyMap<string, ProofStatus & { readonly node: string }>

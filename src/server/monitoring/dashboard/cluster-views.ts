@@ -1,15 +1,15 @@
 /** Turns the reports of all nodes into the dashboard's view of the cluster. Pure. */
 
-import { CONTROL_GROUP, type NodeId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import type { DashboardState, GroupView, NodeView, Problem } from '../../dashboard/state.ts'
-import { type Address, UNBOUND_PORT } from '../../env/network.ts'
+import { CONTROL_GROUP, type NodeId } from '../../../base/ids.ts'
+import type { DashboardState, GroupView, NodeView, Problem } from '../../../dashboard/state.ts'
+import { type Address, UNBOUND_PORT } from '../../../env/network.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import type { Labels } from '../../common/metrics-text.ts'
 import { type Examined, examine } from '../diagnosis/examine.ts'
 import { mergeRecoveries } from '../diagnosis/examine-recoveries.ts'
 import { newestOfGroups } from '../diagnosis/newest-of-groups.ts'
-import type { Labels } from '../monitoring/metrics-text.ts'
-import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
-import { allMigrations } from '../monitoring/node-status.ts'
+import type { NodeStatus, NodeSummary } from '../node-status.ts'
+import { allMigrations } from '../node-status.ts'
 import { backupViews } from './backup-views.ts'
 import type { ReportOutcome } from './node-reports.ts'
 

@@ -5,14 +5,14 @@
  * Failure model: a peer that does not answer is shown as unreachable. No step needs a quorum.
  */
 
-import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
-import type { DashboardState, QueueView } from '../../dashboard/state.ts'
-import type { ClusterActivity } from '../activity/cluster-activity.ts'
-import type { CollectionParts } from '../collections/service/call.ts'
-import type { LocalNode } from '../control/local-node.ts'
-import type { Measurements } from '../monitoring/measurements.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
-import type { QueueMonitor } from '../monitoring/queue-monitor.ts'
+import { LATENCY_BOUNDS_SECONDS } from '../../../base/operation-latencies.ts'
+import type { DashboardState, QueueView } from '../../../dashboard/state.ts'
+import type { Measurements } from '../../common/measurements.ts'
+import type { LocalNode } from '../../control/local-node.ts'
+import type { ClusterActivity } from '../../tables/activity/cluster-activity.ts'
+import type { CollectionParts } from '../../tables/service/call.ts'
+import type { NodeStatus } from '../node-status.ts'
+import type { QueueMonitor } from '../queue-monitor.ts'
 import { clusterViews } from './cluster-views.ts'
 import { Inventory } from './inventory.ts'
 import {

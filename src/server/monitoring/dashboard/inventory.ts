@@ -3,11 +3,11 @@
  * quorum. Rows are counted in the background, one collection at a time, and only while a page is open.
  */
 
-import type { Collection } from '../../collections/catalog/collections.ts'
-import { isVector } from '../../collections/schema.ts'
-import type { CollectionView, DashboardState, Listing } from '../../dashboard/state.ts'
-import type { CollectionParts } from '../collections/service/call.ts'
-import { countRows } from '../collections/service/row-counts.ts'
+import type { CollectionView, DashboardState, Listing } from '../../../dashboard/state.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { isVector } from '../../../state/tables/schema.ts'
+import type { CollectionParts } from '../../tables/service/call.ts'
+import { countRows } from '../../tables/service/row-counts.ts'
 
 const ITEMS_MAX = 200
 const DESCRIPTION_CHARS_MAX = 200

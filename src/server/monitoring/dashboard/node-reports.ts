@@ -3,16 +3,16 @@
  * has no body, and the response is a `NodeReport` as JSON.
  */
 
-import { MalformedBytes } from '../../base/byte-reader.ts'
-import type { ReplicaId } from '../../base/ids.ts'
-import type { OperationLatencies, TimedOperation } from '../../base/operation-latencies.ts'
-import { LATENCY_BOUNDS_SECONDS } from '../../base/operation-latencies.ts'
-import type { QueueView, Traffic } from '../../dashboard/state.ts'
-import type { Clock } from '../../env/clock.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import { timedRequest } from '../../replica/transport/timed-request.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
-import { isFromOldRelease, type NodeStatus } from '../monitoring/node-status.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ReplicaId } from '../../../base/ids.ts'
+import type { OperationLatencies, TimedOperation } from '../../../base/operation-latencies.ts'
+import { LATENCY_BOUNDS_SECONDS } from '../../../base/operation-latencies.ts'
+import type { QueueView, Traffic } from '../../../dashboard/state.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import { timedRequest } from '../../../replica/transport/timed-request.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
+import { isFromOldRelease, type NodeStatus } from '../node-status.ts'
 
 const TIMEOUT_MS = 2_000
 

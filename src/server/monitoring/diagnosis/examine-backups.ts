@@ -1,6 +1,6 @@
 /** Finds backup schedules whose interval cannot be kept. */
-import { showDuration } from '../../base/display/show-quantity.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
+import { showDuration } from '../../../base/display/show-quantity.ts'
+import type { NodeStatus } from '../node-status.ts'
 import type { Finding } from './finding.ts'
 
 export function examineBackups({ nodeId, backup }: NodeStatus): readonly Finding[] {

@@ -1,8 +1,8 @@
 /** Reports a saturated node with its costliest query. `/status` needs no login and names no table, so the queries come separately. */
-import { showText } from '../../base/display/show-bytes.ts'
-import type { QueryTotals } from '../../dashboard/state.ts'
+import { showText } from '../../../base/display/show-bytes.ts'
+import type { QueryTotals } from '../../../dashboard/state.ts'
 import { SATURATION } from '../alerts/alert-rules.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
+import type { NodeStatus } from '../node-status.ts'
 import type { Finding } from './finding.ts'
 
 export function isSaturated({ clients, alerts }: NodeStatus): boolean {

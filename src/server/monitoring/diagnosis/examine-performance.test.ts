@@ -1,11 +1,11 @@
 /** Each fault is injected into a simulated cluster; the doctor's checks and the alerts must find it, and then clear. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { STATUS } from '../../../test/support/node-status.ts'
-import { createMeasurements } from '../monitoring/measurements.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
+import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
+import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
+import { STATUS } from '../../../../test/support/node-status.ts'
+import { createMeasurements } from '../../common/measurements.ts'
+import type { NodeStatus } from '../node-status.ts'
 import { examinePerformance, PERFORMANCE_LIMITS } from './examine-performance.ts'
 
 const statusesOf = ({ cluster }: Scenario): readonly NodeStatus[] =>

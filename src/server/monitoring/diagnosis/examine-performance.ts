@@ -2,10 +2,10 @@
  * Checks of disk latency, inodes, peer round trips, commit progress, slot and replica moves, and debug logging. They use
  * each node's status and add no load.
  */
-import type { NodeId } from '../../base/ids.ts'
+import type { NodeId } from '../../../base/ids.ts'
 import { SPACE_LIMITS } from '../alerts/alert-rules.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
-import { allMigrations } from '../monitoring/node-status.ts'
+import type { NodeStatus } from '../node-status.ts'
+import { allMigrations } from '../node-status.ts'
 import type { Finding } from './finding.ts'
 
 export type PerformanceLimits = { readonly diskLatencyMs: number; readonly roundTripMs: number }

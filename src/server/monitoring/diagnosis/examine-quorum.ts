@@ -1,6 +1,6 @@
 /** Finds the groups that have lost their quorum, and names the command that recovers them. Pure. */
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { NodeStatus, NodeSummary } from '../node-status.ts'
 import type { Finding } from './finding.ts'
 import { newestOfGroups } from './newest-of-groups.ts'
 

@@ -1,7 +1,7 @@
 /** Merges the nodes' reports of replica recoveries, and finds those that cannot finish. Pure. */
 import { RECOVERY_ALERTS } from '../alerts/recovery-rules.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
-import type { ReplicaRecoveryStatus } from '../monitoring/recovery-progress.ts'
+import type { NodeStatus } from '../node-status.ts'
+import type { ReplicaRecoveryStatus } from '../recovery-progress.ts'
 import type { Finding } from './finding.ts'
 
 /**

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { GROUP, STATUS } from '../../../test/support/node-status.ts'
-import { makeGroupId, makeNodeId, makeReplicaId } from '../../base/ids.ts'
-import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
+import { GROUP, STATUS } from '../../../../test/support/node-status.ts'
+import { makeGroupId, makeNodeId, makeReplicaId } from '../../../base/ids.ts'
+import type { NodeStatus, NodeSummary } from '../node-status.ts'
 import { type Examined, examine } from './examine.ts'
 import type { Finding } from './finding.ts'
 

@@ -5,14 +5,14 @@
  * unserved slots.
  */
 
-import { BUCKET_COUNT } from '../../base/buckets.ts'
-import { showDuration, showSize } from '../../base/display/show-quantity.ts'
-import { SLOT_COUNT } from '../../base/ids.ts'
-import type { QueryTotals } from '../../dashboard/state.ts'
+import { BUCKET_COUNT } from '../../../base/buckets.ts'
+import { showDuration, showSize } from '../../../base/display/show-quantity.ts'
+import { SLOT_COUNT } from '../../../base/ids.ts'
+import type { QueryTotals } from '../../../dashboard/state.ts'
+import { CLOCK_SET_BACK } from '../../control/clock-set-back.ts'
 import { SATURATION } from '../alerts/alert-rules.ts'
 import { RECOVERY_RULES } from '../alerts/recovery-rules.ts'
-import { CLOCK_SET_BACK } from '../control/clock-set-back.ts'
-import type { GroupStatus, NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
+import type { GroupStatus, NodeStatus, NodeSummary } from '../node-status.ts'
 import { examineBackups } from './examine-backups.ts'
 import { examineLoad } from './examine-load.ts'
 import { examinePerformance, PERFORMANCE_LIMITS, type PerformanceLimits } from './examine-performance.ts'

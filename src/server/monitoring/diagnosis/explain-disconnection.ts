@@ -1,6 +1,6 @@
 /** Explains why one running node has no connection to another. Pure. */
-import { Denial } from '../../replica/transport/peer-handshake.ts'
-import type { NodeStatus, NodeSummary } from '../monitoring/node-status.ts'
+import { Denial } from '../../../replica/transport/peer-handshake.ts'
+import type { NodeStatus, NodeSummary } from '../node-status.ts'
 import type { Finding } from './finding.ts'
 
 export function explainDisconnection(status: NodeStatus, other: NodeStatus): Finding {

@@ -1,5 +1,5 @@
 /** Merges the reports that several replicas give of their groups. */
-import type { GroupStatus } from '../monitoring/node-status.ts'
+import type { GroupStatus } from '../node-status.ts'
 
 /** For each group, the report of the highest term; within a term, the leader's, or else one that knows the leader. */
 export function newestOfGroups(reports: readonly GroupStatus[]): readonly GroupStatus[] {

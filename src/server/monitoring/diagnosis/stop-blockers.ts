@@ -5,9 +5,9 @@
  * The decision compares two rounds of `/status`. A voter has caught up if in the second round it has applied what its
  * leader had committed in the first. That holds at any write rate, and needs only fields that every release reports.
  */
-import type { GroupId, NodeId } from '../../base/ids.ts'
-import { describeWarmth, isWarming } from '../collections/warmth/warmth.ts'
-import type { GroupStatus, NodeStatus, ReplicaStatus } from '../monitoring/node-status.ts'
+import type { GroupId, NodeId } from '../../../base/ids.ts'
+import { describeWarmth, isWarming } from '../../common/warmth.ts'
+import type { GroupStatus, NodeStatus, ReplicaStatus } from '../node-status.ts'
 import { newestOfGroups } from './newest-of-groups.ts'
 
 export type StopBlocker = { readonly group: GroupId; readonly reason: string }

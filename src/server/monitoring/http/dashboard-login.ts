@@ -1,12 +1,13 @@
 /**
  * HTTP Basic authentication for the dashboard. The node's password works with any user name.
  */
-import type { Access, Principal } from '../../auth/access.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
-import type { Privilege } from '../../milvus/rbac/privileges.ts'
-import { rightsOf } from '../../milvus/rbac/rights.ts'
+
+import type { ByteString } from '../../../base/bytes.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import { type HttpRequest, type HttpResponse, problemResponse } from '../../../env/http.ts'
+import type { Privilege } from '../../../milvus/rbac/privileges.ts'
+import { rightsOf } from '../../../milvus/rbac/rights.ts'
+import type { Access, Principal } from '../../../state/auth/access.ts'
 
 export type LoginOptions = {
   /** Null while the node starts. */

@@ -1,8 +1,8 @@
 /** Everything under `/dashboard`. The content security policy allows only the node's own scripts, styles and requests. */
 import { createHash } from 'node:crypto'
-import type { DashboardState } from '../../dashboard/state.ts'
-import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
-import { visibleActivity } from '../activity/cluster-activity.ts'
+import type { DashboardState } from '../../../dashboard/state.ts'
+import { type HttpRequest, type HttpResponse, problemResponse } from '../../../env/http.ts'
+import { visibleActivity } from '../../tables/activity/cluster-activity.ts'
 import type { Admission } from './dashboard-login.ts'
 import { refuseOtherSites } from './other-sites.ts'
 

@@ -1,6 +1,7 @@
 /** Everything under `/data`: the dashboard's data browser. Any user may open it, and each request has that user's privileges. */
-import type { Principal } from '../../auth/access.ts'
-import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
+
+import { type HttpRequest, type HttpResponse, problemResponse } from '../../../env/http.ts'
+import type { Principal } from '../../../state/auth/access.ts'
 import type { Admission } from './dashboard-login.ts'
 import { answerAsset, type DashboardRoutesOptions, redirectTo } from './dashboard-routes.ts'
 import { refuseOtherSites } from './other-sites.ts'

@@ -7,10 +7,10 @@
  * An orchestrator must restart a node only on `/livez`: a restart fixes neither a full disk
  * nor quorum loss.
  */
-import { type HttpHandler, type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
-import type { Privilege } from '../../milvus/rbac/privileges.ts'
-import { type Metric, renderMetrics } from '../monitoring/metrics-text.ts'
-import type { NodeStatus, NodeStatusSource } from '../monitoring/node-status.ts'
+import { type HttpHandler, type HttpRequest, type HttpResponse, problemResponse } from '../../../env/http.ts'
+import type { Privilege } from '../../../milvus/rbac/privileges.ts'
+import { type Metric, renderMetrics } from '../../common/metrics-text.ts'
+import type { NodeStatus, NodeStatusSource } from '../node-status.ts'
 import { type Admission, admit, DASHBOARD_PRIVILEGES, type LoginOptions } from './dashboard-login.ts'
 import { answerDashboard, DASHBOARD_PATH, type DashboardRoutesOptions } from './dashboard-routes.ts'
 import { answerData, DATA_PATH, type DataRoutesOptions } from './data-routes.ts'

@@ -5,7 +5,7 @@
  * carry none of the visitor's credentials. A node without a password therefore accepts only `Host` values that no other site can
  * control.
  */
-import { type HttpRequest, type HttpResponse, problemResponse } from '../../env/http.ts'
+import { type HttpRequest, type HttpResponse, problemResponse } from '../../../env/http.ts'
 
 /** Returns null if the request may receive data. `hosts` are the node's configured host names. */
 export function refuseOtherSites(

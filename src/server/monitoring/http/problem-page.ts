@@ -1,5 +1,5 @@
 /** Shows an error of the dashboard or the data browser as a page if a browser has navigated to it. Other clients get JSON. */
-import type { HttpRequest, HttpResponse } from '../../env/http.ts'
+import type { HttpRequest, HttpResponse } from '../../../env/http.ts'
 import { DASHBOARD_PATH } from './dashboard-routes.ts'
 import { DATA_PATH } from './data-routes.ts'
 

@@ -7,18 +7,18 @@
  * earlier release still runs on the directory.
  */
 
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { CLUSTER_VERSION_MIN, PREVIOUS_RELEASE } from '../../base/format-versions.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import { sleep } from '../../env/clock.ts'
-import { lastVersion } from '../../replica/log/entry-payload.ts'
-import type { RecoveredGroup } from '../../storage/log/shared-log.ts'
-import type { LocalNode } from '../control/local-node.ts'
-import { requestReport } from '../dashboard/node-reports.ts'
-import type { NodeStatus } from '../monitoring/node-status.ts'
-import { type MemberVersions, servesOldVersions } from './upgrade-status.ts'
-import { REPORT } from './version-exchange.ts'
-import { HOLD_FILE } from './version-hold.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import { CLUSTER_VERSION_MIN, PREVIOUS_RELEASE } from '../../../base/format-versions.ts'
+import { sleep } from '../../../env/clock.ts'
+import { lastVersion } from '../../../replica/log/entry-payload.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import type { RecoveredGroup } from '../../../storage/log/shared-log.ts'
+import type { LocalNode } from '../../control/local-node.ts'
+import { type MemberVersions, servesOldVersions } from '../../control/upgrade/upgrade-status.ts'
+import { REPORT } from '../../control/upgrade/version-exchange.ts'
+import { HOLD_FILE } from '../../control/upgrade/version-hold.ts'
+import { requestReport } from '../../monitoring/dashboard/node-reports.ts'
+import type { NodeStatus } from '../../monitoring/node-status.ts'
 
 /** Bounds how long a stopped member delays the start. */
 const CONNECT_TIMEOUT_MS = 1_000

@@ -1,11 +1,11 @@
 /** Connects a node's collection service to its groups and routers. */
 
-import { departingVoters } from '../../cluster/replica-moves.ts'
-import { UNLIMITED_MEMORY } from '../../env/memory.ts'
-import { CollectionService } from '../collections/collection-service.ts'
-import { createLocalViews } from '../collections/collection-views.ts'
-import { IndexCopies } from '../collections/index-copies/index-copies.ts'
-import type { SpaceService } from '../space/space-service.ts'
+import { UNLIMITED_MEMORY } from '../../../env/memory.ts'
+import { departingVoters } from '../../../state/cluster/replica-moves.ts'
+import { CollectionService } from '../../tables/collection-service.ts'
+import { IndexCopies } from '../../tables/index-copies/index-copies.ts'
+import type { SpaceService } from '../../upkeep/space/space-service.ts'
+import { createLocalViews } from '../../views/collection-views.ts'
 import type { NodeContext } from './node-context.ts'
 
 /** Measuring free memory reads several files, which takes longer than loading a small shard. */

@@ -1,6 +1,6 @@
 /** Connects the eRaft services to a node's routers. */
-import type { Catalog } from '../../cluster/catalog.ts'
-import { type EraftServices, eraftServices } from '../eraft/eraft-services.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import { type EraftServices, eraftServices } from '../../gateway/eraft/eraft-services.ts'
 import type { NodeContext } from './node-context.ts'
 
 export function wireEraft(node: NodeContext): EraftServices {

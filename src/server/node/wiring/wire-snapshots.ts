@@ -1,11 +1,11 @@
 /** Connects a node's snapshot service to its collections, the control group and the object stores. */
-import { CONTROL_GROUP } from '../../base/ids.ts'
-import type { LogSource } from '../archive/log-source.ts'
-import type { CollectionService } from '../collections/collection-service.ts'
-import { countRows } from '../collections/service/row-counts.ts'
-import { SNAPSHOT_DEFAULTS } from '../collections/snapshots/snapshot-options.ts'
-import { CollectionSnapshotService } from '../collections/snapshots/snapshot-service.ts'
-import type { StorageMonitor } from '../monitoring/storage-monitor.ts'
+import { CONTROL_GROUP } from '../../../base/ids.ts'
+import type { LogSource } from '../../backup/archive/log-source.ts'
+import { SNAPSHOT_DEFAULTS } from '../../backup/snapshots/snapshot-options.ts'
+import { CollectionSnapshotService } from '../../backup/snapshots/snapshot-service.ts'
+import type { CollectionService } from '../../tables/collection-service.ts'
+import { countRows } from '../../tables/service/row-counts.ts'
+import type { StorageMonitor } from '../../upkeep/space/storage-monitor.ts'
 import type { NodeContext } from './node-context.ts'
 
 export function wireCollectionSnapshots(

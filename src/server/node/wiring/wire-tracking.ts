@@ -1,12 +1,12 @@
 /** Connects client tracking to the replicas of this node and of its peers. */
-import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
-import { mayReadKey } from '../../redis/acl/authorization.ts'
-import type { RedisConfiguration } from '../../redis/redis-configuration.ts'
-import { TrackingTable } from '../../redis/tracking/tracking-table.ts'
-import type { GatewayPeers } from '../redis/gateway-peers.ts'
-import { ChangeFeed } from '../redis/tracking/change-feed.ts'
-import { ChangeJournals } from '../redis/tracking/change-journal.ts'
-import type { DataGroup } from '../redis/tracking/replica-watch.ts'
+import { CONTROL_GROUP, type GroupId } from '../../../base/ids.ts'
+import { mayReadKey } from '../../../redis/acl/authorization.ts'
+import type { RedisConfiguration } from '../../../redis/redis-configuration.ts'
+import { TrackingTable } from '../../../redis/tracking/tracking-table.ts'
+import type { GatewayPeers } from '../../gateway/redis/gateway-peers.ts'
+import { ChangeFeed } from '../../gateway/redis/tracking/change-feed.ts'
+import { ChangeJournals } from '../../gateway/redis/tracking/change-journal.ts'
+import type { DataGroup } from '../../gateway/redis/tracking/replica-watch.ts'
 import type { NodeContext } from './node-context.ts'
 
 export function wireTracking(

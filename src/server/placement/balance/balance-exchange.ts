@@ -3,7 +3,7 @@
  * replies with what it observes. Both bodies are JSON.
  */
 
-import type { GroupId, ReplicaId } from '../../base/ids.ts'
+import type { GroupId, ReplicaId } from '../../../base/ids.ts'
 import {
   isBoolean,
   isCount,
@@ -12,13 +12,13 @@ import {
   nullable,
   objectWith,
   optional,
-} from '../../base/json/json-shape.ts'
-import { readJson } from '../../base/json/read-json.ts'
-import type { GroupView } from '../../cluster/balance-plan.ts'
-import { writeJson } from '../../cluster/cluster-machine.ts'
-import type { LeaderTransfer } from '../../cluster/leader-plan.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
+} from '../../../base/json/json-shape.ts'
+import { readJson } from '../../../base/json/read-json.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
+import type { GroupView } from '../../../state/cluster/balance-plan.ts'
+import { writeJson } from '../../../state/cluster/cluster-machine.ts'
+import type { LeaderTransfer } from '../../../state/cluster/leader-plan.ts'
 import type { BalanceStatus } from './balance-status.ts'
 
 export type BalanceRequest = {

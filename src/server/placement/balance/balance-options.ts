@@ -1,5 +1,5 @@
 /** The settings of automatic balancing. The control leader's settings apply to the whole cluster. */
-import type { BalancePolicy } from '../../cluster/balance-plan.ts'
+import type { BalancePolicy } from '../../../state/cluster/balance-plan.ts'
 
 export type BalanceOptions = BalancePolicy & {
   /** How long a node must be unreachable before its replicas are rebuilt elsewhere. */

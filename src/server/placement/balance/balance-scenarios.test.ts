@@ -1,13 +1,13 @@
 /** Automatic balancing in a simulated cluster, while a client increments counters and must see no error. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { checkBalance, expectBalance } from '../../../sim/checkers/balance.ts'
-import { RedisClient } from '../../../sim/cluster/redis-client.ts'
-import { createSimCluster, type SimCluster } from '../../../sim/cluster/sim-cluster.ts'
-import { REDIS_PORT, type SimNode } from '../../../sim/cluster/sim-node.ts'
-import { createSimClock } from '../../../sim/world/clock.ts'
-import { sleep } from '../../env/clock.ts'
-import { examinePerformance, PERFORMANCE_LIMITS } from '../diagnosis/examine-performance.ts'
+import { checkBalance, expectBalance } from '../../../../sim/checkers/balance.ts'
+import { RedisClient } from '../../../../sim/cluster/redis-client.ts'
+import { createSimCluster, type SimCluster } from '../../../../sim/cluster/sim-cluster.ts'
+import { REDIS_PORT, type SimNode } from '../../../../sim/cluster/sim-node.ts'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { sleep } from '../../../env/clock.ts'
+import { examinePerformance, PERFORMANCE_LIMITS } from '../../monitoring/diagnosis/examine-performance.ts'
 import type { BalanceOptions } from './balance-options.ts'
 
 const KEYS = ['foo', 'bar', 'baz', 'qux', 'quux', 'a', 'b', 'c']

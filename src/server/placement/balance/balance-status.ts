@@ -1,6 +1,6 @@
 /** The state of automatic balancing, as `/status` shows it. The control leader computes it and sends it to every node. */
-import type { NodeId } from '../../base/ids.ts'
-import type { BalancingMode } from '../../cluster/balance-plan.ts'
+import type { NodeId } from '../../../base/ids.ts'
+import type { BalancingMode } from '../../../state/cluster/balance-plan.ts'
 
 export type BalanceStatus = {
   /** `unknown`: this node has not heard from a control leader recently. */

@@ -1,8 +1,8 @@
 /** Tests when the control leader declares a node dead. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
+import { makeReplicaId } from '../../../base/ids.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
 import { BALANCE_DEFAULTS } from './balance-options.ts'
 import { ClusterObserver, ROUND_MS } from './cluster-observer.ts'
 

@@ -5,10 +5,10 @@
  * get a node declared dead. Only observed time counts: a new leader starts every timer at zero, and a stall of this process
  * adds at most one round.
  */
-import type { GroupId, ReplicaId } from '../../base/ids.ts'
-import type { ClusterView, GroupView, NodeView } from '../../cluster/balance-plan.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import { pendingChanges } from '../../cluster/pending-changes.ts'
+import type { GroupId, ReplicaId } from '../../../base/ids.ts'
+import type { ClusterView, GroupView, NodeView } from '../../../state/cluster/balance-plan.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import { pendingChanges } from '../../../state/cluster/pending-changes.ts'
 import type { NodeReport } from './balance-exchange.ts'
 import type { BalanceOptions } from './balance-options.ts'
 

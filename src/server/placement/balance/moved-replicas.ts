@@ -4,12 +4,12 @@
  * Failure model: the local catalog may be old, for example while the WAL is replayed, so a linearizable read confirms every
  * deletion. A replica that still has a leader is a member regardless of the catalog, and is not deleted.
  */
-import type { GroupId, ReplicaId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import type { ClusterCommand } from '../../cluster/cluster-machine.ts'
-import { movesInProgress, retirementsOf } from '../../cluster/replica-moves.ts'
-import { stayingNodes } from '../../cluster/replicas.ts'
-import type { GroupHost } from '../../replica/host/group-host.ts'
+import type { GroupId, ReplicaId } from '../../../base/ids.ts'
+import type { GroupHost } from '../../../replica/host/group-host.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import type { ClusterCommand } from '../../../state/cluster/cluster-machine.ts'
+import { movesInProgress, retirementsOf } from '../../../state/cluster/replica-moves.ts'
+import { stayingNodes } from '../../../state/cluster/replicas.ts'
 
 export type MovedReplicaSources = {
   readonly self: ReplicaId

@@ -6,15 +6,15 @@
  * peer therefore never bootstraps after a restart, even if that peer is down by then.
  */
 
-import { storageError } from '../../base/errors/errors.ts'
-import type { NodeFacts } from '../../cluster/catalog.ts'
-import { sleep } from '../../env/clock.ts'
-import type { Address } from '../../env/network.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
-import { changeOrigin, type Identity, readIdentity } from '../../storage/identity.ts'
-import { type Joined, joinCluster } from '../control/join-request.ts'
-import { KnownPeers } from '../control/known-peers.ts'
-import type { LocalWorld } from '../control/local-node.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { sleep } from '../../../env/clock.ts'
+import type { Address } from '../../../env/network.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
+import type { NodeFacts } from '../../../state/cluster/catalog.ts'
+import { changeOrigin, type Identity, readIdentity } from '../../../storage/identity.ts'
+import { type Joined, joinCluster } from '../../control/join-request.ts'
+import { KnownPeers } from '../../control/known-peers.ts'
+import type { LocalWorld } from '../../control/local-node.ts'
 import { MemberList } from './member-list.ts'
 import { withoutAddresses } from './process-exchange.ts'
 

@@ -5,10 +5,10 @@
  * Failure model: a member that does not answer may hold data, so only a unanimous answer permits a bootstrap.
  */
 
-import { utf8ToBytes } from '../../base/bytes.ts'
-import type { Address } from '../../env/network.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import { type JoinWorld, requestWithTimeout } from '../control/join-request.ts'
+import { utf8ToBytes } from '../../../base/bytes.ts'
+import type { Address } from '../../../env/network.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import { type JoinWorld, requestWithTimeout } from '../../control/join-request.ts'
 import { addressText } from './process-exchange.ts'
 
 /** The response to a `discover` request. Only a node without data sends one. */

@@ -6,11 +6,11 @@
  * it use. These are only candidates: an address is adopted when the member's own hello arrives from it.
  */
 
-import type { ReplicaId } from '../../base/ids.ts'
-import type { Timer } from '../../env/clock.ts'
-import type { Address } from '../../env/network.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
+import type { ReplicaId } from '../../../base/ids.ts'
+import type { Timer } from '../../../env/clock.ts'
+import type { Address } from '../../../env/network.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
 import type { PeerOptions } from './discover-cluster.ts'
 import type { ExchangeNode } from './process-exchange.ts'
 import { askAddresses, type ProcessList, readList, withoutAddresses } from './process-exchange.ts'

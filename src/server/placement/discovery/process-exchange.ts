@@ -1,6 +1,6 @@
 /** Request kind `processes`: a node lists, for each member, the newest process that it has seen. The reply is JSON. */
 
-import type { ByteReader } from '../../base/byte-reader.ts'
+import type { ByteReader } from '../../../base/byte-reader.ts'
 import {
   integerBetween,
   isBoolean,
@@ -8,15 +8,15 @@ import {
   listOf,
   objectWith,
   optional,
-} from '../../base/json/json-shape.ts'
-import { readJson } from '../../base/json/read-json.ts'
-import { type FenceNotice, NOTICE_SHAPE } from '../../base/node-fence.ts'
-import { writeJson } from '../../cluster/cluster-machine.ts'
-import type { Address } from '../../env/network.ts'
-import type { PeerProcess } from '../../replica/transport/incarnations.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import { requestWithTimeout } from '../control/join-request.ts'
-import type { LocalNode } from '../control/local-node.ts'
+} from '../../../base/json/json-shape.ts'
+import { readJson } from '../../../base/json/read-json.ts'
+import { type FenceNotice, NOTICE_SHAPE } from '../../../base/node-fence.ts'
+import type { Address } from '../../../env/network.ts'
+import type { PeerProcess } from '../../../replica/transport/incarnations.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import { writeJson } from '../../../state/cluster/cluster-machine.ts'
+import { requestWithTimeout } from '../../control/join-request.ts'
+import type { LocalNode } from '../../control/local-node.ts'
 import type { FenceKeeper } from '../quorum-loss/fence-keeper.ts'
 
 /** Bounds how long a silent host delays the start of a node. */

@@ -3,12 +3,12 @@
  * (docs/internals/formats/identity.md). It marks the data with the recorded directory ID as stale, and is kept after that
  * data is replaced.
  */
-import { isCount, isString, listOf, objectWith, oneOf } from '../../base/json/json-shape.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Address } from '../../env/network.ts'
-import { STALE_CAUSES, type StaleCause } from '../../replica/host/log-conflicts.ts'
-import { readAdvice } from '../../storage/advice-file.ts'
-import type { Identity } from '../../storage/identity.ts'
+import { isCount, isString, listOf, objectWith, oneOf } from '../../../base/json/json-shape.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Address } from '../../../env/network.ts'
+import { STALE_CAUSES, type StaleCause } from '../../../replica/host/log-conflicts.ts'
+import { readAdvice } from '../../../storage/advice-file.ts'
+import type { Identity } from '../../../storage/identity.ts'
 import { ADDRESS_SHAPE } from './process-exchange.ts'
 
 export type RebuildStatus = {

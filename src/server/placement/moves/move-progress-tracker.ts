@@ -3,8 +3,8 @@
  * target group has accepted, or a view that it is loading.
  * Retrying is not progress, and waiting behind migrations that advance is not a stall.
  */
-import type { Clock } from '../../env/clock.ts'
-import type { Warmth } from '../collections/warmth/warmth.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Warmth } from '../../common/warmth.ts'
 
 export type MoveProgress = {
   readonly copiedBytes: number

@@ -4,11 +4,11 @@
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { ClientReply, RedisClient } from '../../../sim/cluster/redis-client.ts'
-import { type Scenario, startScenario } from '../../../sim/cluster/scenario.ts'
-import type { SimNode } from '../../../sim/cluster/sim-node.ts'
-import { companionRangesOfSlots } from '../../kv/record-keys.ts'
-import { slotOf } from '../../kv/slot.ts'
+import type { ClientReply, RedisClient } from '../../../../sim/cluster/redis-client.ts'
+import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
+import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
+import { companionRangesOfSlots } from '../../../state/keys/record-keys.ts'
+import { slotOf } from '../../../state/keys/slot.ts'
 
 const KEY = 'bar'
 const SLOT = slotOf(KEY)

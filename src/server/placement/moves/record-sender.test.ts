@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { type KeyRange, partOf } from '../../base/machine.ts'
-import { Latches } from '../../env/latches.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { isExhausted } from '../../replica/state/engine-fetch.ts'
-import type { FrozenState } from '../../replica/state/frozen-state.ts'
+import { type KeyRange, partOf } from '../../../base/machine.ts'
+import { Latches } from '../../../env/latches.ts'
+import { isExhausted } from '../../../replica/state/engine-fetch.ts'
+import type { FrozenState } from '../../../replica/state/frozen-state.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
 import { RecordSender } from './record-sender.ts'
 
 const VALUE = 'x'.repeat(1_000_000)

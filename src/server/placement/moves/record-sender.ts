@@ -2,12 +2,12 @@
  * Sends the records of moving slots to the target group, pipelining a few imports in order. If one is
  * rejected, it and the later ones are resent one at a time.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { Found, KeyRange, KeyValue } from '../../base/machine.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import type { Reply } from '../../kv/reply.ts'
-import { type ImportRecords, Refusal } from '../../kv/slots/slot-command.ts'
-import type { FrozenState } from '../../replica/state/frozen-state.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Found, KeyRange, KeyValue } from '../../../base/machine.ts'
+import type { FrozenState } from '../../../replica/state/frozen-state.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
+import { type ImportRecords, Refusal } from '../../../state/keys/slots/slot-command.ts'
 
 /** These bound the memory that a move uses on the target. */
 const IMPORTS_OPEN_MAX = 4

@@ -1,10 +1,10 @@
 /** A slot move never sends records to a group at a lower state machine version. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimClock } from '../../../sim/world/clock.ts'
-import { createScheduler } from '../../../sim/world/scheduler.ts'
-import { makeGroupId } from '../../base/ids.ts'
-import type { Reply } from '../../kv/reply.ts'
+import { createSimClock } from '../../../../sim/world/clock.ts'
+import { createScheduler } from '../../../../sim/world/scheduler.ts'
+import { makeGroupId } from '../../../base/ids.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
 import { type MoveSource, SlotMover } from './slot-mover.ts'
 
 const MOVE = { number: 1, first: 0, last: 9, from: makeGroupId(1), to: makeGroupId(2), isCancelled: false }

@@ -6,17 +6,20 @@
  * target is responding and little is left to send.
  */
 
-import { backoff } from '../../base/backoff.ts'
-import { isBucketSlot } from '../../base/buckets.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import type { GroupId } from '../../base/ids.ts'
-import type { Term } from '../../base/log-entry.ts'
-import type { KeyRange } from '../../base/machine.ts'
-import type { SlotMove } from '../../cluster/catalog.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { databasesAt } from '../../kv/keyspace/databases.ts'
-import type { KeyCounts } from '../../kv/keyspace/key-counts.ts'
+import { backoff } from '../../../base/backoff.ts'
+import { isBucketSlot } from '../../../base/buckets.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { Term } from '../../../base/log-entry.ts'
+import type { KeyRange } from '../../../base/machine.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { Raft } from '../../../raft/raft.ts'
+import type { Group } from '../../../replica/group/group.ts'
+import { ChangedRecords } from '../../../replica/state/changed-records.ts'
+import type { SlotMove } from '../../../state/cluster/catalog.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { databasesAt } from '../../../state/keys/keyspace/databases.ts'
+import type { KeyCounts } from '../../../state/keys/keyspace/key-counts.ts'
 import {
   companionRangesOfSlots,
   dataRangesOfSlots,
@@ -25,14 +28,11 @@ import {
   readU64,
   slotOfMovingRecord,
   VERSION_COUNTER_KEY,
-} from '../../kv/record-keys.ts'
-import type { Reply } from '../../kv/reply.ts'
-import { parseProgress } from '../../kv/slots/move-progress.ts'
-import { scopeOf } from '../../kv/slots/scope.ts'
-import { type BeginMove, Refusal, type TakeOverSlots } from '../../kv/slots/slot-command.ts'
-import type { Raft } from '../../raft/raft.ts'
-import type { Group } from '../../replica/group/group.ts'
-import { ChangedRecords } from '../../replica/state/changed-records.ts'
+} from '../../../state/keys/record-keys.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
+import { parseProgress } from '../../../state/keys/slots/move-progress.ts'
+import { scopeOf } from '../../../state/keys/slots/scope.ts'
+import { type BeginMove, Refusal, type TakeOverSlots } from '../../../state/keys/slots/slot-command.ts'
 import { EpochOver, type InTurn, RecordSender } from './record-sender.ts'
 
 /** The local replica of the source group. */

@@ -1,5 +1,5 @@
 /** Decides, from the answers of the target group's replicas, when a slot move may freeze its slots. Pure. */
-import { isWarm, WARMING_STALL_MS, type Warmth } from '../collections/warmth/warmth.ts'
+import { isWarm, WARMING_STALL_MS, type Warmth } from '../../common/warmth.ts'
 
 /** How long the move waits for the other replicas once one is warm. Until they are, that one serves all reads. */
 const STRAGGLER_MS = 5_000

@@ -3,18 +3,18 @@
  *
  * Failure model: each conflict remains visible until its last change has applied, so a repeated recovery finishes the rest.
  */
-import type { CollectionsChange } from '../../collections/catalog/change.ts'
-import { isFixed } from '../../collections/catalog/change-fields.ts'
+import type { CollectionsChange } from '../../../state/tables/catalog/change.ts'
+import { isFixed } from '../../../state/tables/catalog/change-fields.ts'
 import {
   aliasesOf,
   type Collection,
   collectionWithId,
   type SchemaChange,
-} from '../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../collections/catalog/constraints.ts'
-import { referencesFrom } from '../../collections/catalog/references.ts'
-import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../collections/catalog/row-life.ts'
-import { isInEffect, type MarkSubject } from '../../collections/catalog/row-marks.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import { referencesFrom } from '../../../state/tables/catalog/references.ts'
+import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../../state/tables/catalog/row-life.ts'
+import { isInEffect, type MarkSubject } from '../../../state/tables/catalog/row-marks.ts'
 import type { TableConflict } from './check-tables.ts'
 import { dropsTable, endedReferrers } from './table-refusals.ts'
 import type { Tables } from './table-work.ts'

@@ -1,7 +1,7 @@
 /** Decides whether a group has lost its quorum, and from which replica it continues. Pure. */
-import type { NodeId, ReplicaId } from '../../base/ids.ts'
-import type { LogPosition } from '../../base/log-entry.ts'
-import { voteOutcome } from '../../raft/quorum.ts'
+import type { NodeId, ReplicaId } from '../../../base/ids.ts'
+import type { LogPosition } from '../../../base/log-entry.ts'
+import { voteOutcome } from '../../../raft/quorum.ts'
 import { lastOf, type ReplicaReport } from './replica-report.ts'
 
 /** A replica on a live node. */

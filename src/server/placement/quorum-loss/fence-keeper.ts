@@ -4,11 +4,17 @@
  * Failure model: a new fence takes effect at once, and a coordinator is answered only when it is durable. The catalog holds a
  * second copy, which replaces a corrupt file.
  */
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { type FenceNotice, isFenced, mergeFences, NO_FENCE, type NodeFence } from '../../base/node-fence.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { Logger } from '../../env/logger.ts'
-import { FENCE_FILE, readFence, writeFence } from '../../storage/fence-file.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import {
+  type FenceNotice,
+  isFenced,
+  mergeFences,
+  NO_FENCE,
+  type NodeFence,
+} from '../../../base/node-fence.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { FENCE_FILE, readFence, writeFence } from '../../../storage/fence-file.ts'
 
 export type FenceSources = {
   readonly disk: Disk

@@ -8,20 +8,17 @@
  *
  * It works on the data directory of a stopped node.
  */
-import { storageError } from '../../base/errors/errors.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../../base/log-entry.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import { CATALOG_KEY } from '../../cluster/cluster-machine.ts'
-import { groupsOf } from '../../cluster/replicas.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Disk } from '../../env/disk.ts'
-import { type Engine, EngineFault, type EngineStore } from '../../env/engine.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { Random } from '../../env/random.ts'
-import { isVoter, soleMembership } from '../../raft/membership.ts'
-import { decodeMembership, encodeMembership } from '../../raft/membership-codec.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
+import { type Entry, EntryKind, type LogIndex, type LogPosition } from '../../../base/log-entry.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Disk } from '../../../env/disk.ts'
+import { type Engine, EngineFault, type EngineStore } from '../../../env/engine.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
+import { isVoter, soleMembership } from '../../../raft/membership.ts'
+import { decodeMembership, encodeMembership } from '../../../raft/membership-codec.ts'
 import {
   covers,
   droppedEngineName,
@@ -30,21 +27,24 @@ import {
   groupOfEngine,
   lastMembership,
   readApplied,
-} from '../../replica/lifecycle/open-group.ts'
-import { encodePayload, lastVersion, payloadTimeMs } from '../../replica/log/entry-payload.ts'
+} from '../../../replica/lifecycle/open-group.ts'
+import { encodePayload, lastVersion, payloadTimeMs } from '../../../replica/log/entry-payload.ts'
 import {
   APPLIED_KEY,
   type AppliedRecord,
   encodeApplied,
   makeEngineKeys,
-} from '../../replica/state/engine-records.ts'
-import { drawClusterId, readIdentity, writeIdentity } from '../../storage/identity.ts'
-import { openSharedLog } from '../../storage/log/open-shared-log.ts'
-import type { LogRecord, RecoveredGroup, SharedLog } from '../../storage/log/shared-log.ts'
-import { recoverGroupCommand } from '../backup/restore-node.ts'
-import { predictCatalog } from '../control/predict-catalog.ts'
-import { refuseLostLog } from '../lost-log.ts'
-import { makeMachines, newestVersionOf } from '../machines.ts'
+} from '../../../replica/state/engine-records.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import { CATALOG_KEY } from '../../../state/cluster/cluster-machine.ts'
+import { groupsOf } from '../../../state/cluster/replicas.ts'
+import { drawClusterId, readIdentity, writeIdentity } from '../../../storage/identity.ts'
+import { openSharedLog } from '../../../storage/log/open-shared-log.ts'
+import type { LogRecord, RecoveredGroup, SharedLog } from '../../../storage/log/shared-log.ts'
+import { recoverGroupCommand } from '../../backup/restore/restore-node.ts'
+import { refuseLostLog } from '../../common/lost-log.ts'
+import { predictCatalog } from '../../control/predict-catalog.ts'
+import { makeMachines, newestVersionOf } from '../../routing/machines.ts'
 import { type ForcedCommand, forcedPayloads } from './forced-entries.ts'
 
 export type SurvivorWorld = {

@@ -1,10 +1,10 @@
 /** The first commands of a group that continues from one survivor, in a running cluster or in a forced new one. */
-import type { HasClockOffset } from '../../base/clock-offset.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { Machine } from '../../base/machine.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { encodePayload } from '../../replica/log/entry-payload.ts'
-import type { ControlCommand } from '../control/control-machine.ts'
+import type { HasClockOffset } from '../../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { Machine } from '../../../base/machine.ts'
+import { encodePayload } from '../../../replica/log/entry-payload.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import type { ControlCommand } from '../../../state/machines/control-machine.ts'
 
 export type ForcedCommand = ControlCommand | KvCommand
 

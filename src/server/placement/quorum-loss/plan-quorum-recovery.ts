@@ -1,14 +1,14 @@
 /** Plans a recovery from quorum loss from the reports of the live nodes (docs/internals/design/quorum-recovery.md). Pure. */
-import { FIRST_BUCKET_SLOT } from '../../base/buckets.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
-import { isFenced, mergeFences, NO_FENCE, type NodeFence } from '../../base/node-fence.ts'
-import { allSlotsOf, type Catalog } from '../../cluster/catalog.ts'
-import { hasEnded } from '../../cluster/groups.ts'
-import { ID_GAP } from '../../cluster/members.ts'
-import type { Recovery } from '../../cluster/quorum-recovery.ts'
-import { predictScope } from '../../kv/slots/predict-scope.ts'
-import { scopeForMove, scopeOf } from '../../kv/slots/scope.ts'
+import { FIRST_BUCKET_SLOT } from '../../../base/buckets.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { CONTROL_GROUP, type GroupId } from '../../../base/ids.ts'
+import { isFenced, mergeFences, NO_FENCE, type NodeFence } from '../../../base/node-fence.ts'
+import { allSlotsOf, type Catalog } from '../../../state/cluster/catalog.ts'
+import { hasEnded } from '../../../state/cluster/groups.ts'
+import { ID_GAP } from '../../../state/cluster/members.ts'
+import type { Recovery } from '../../../state/cluster/quorum-recovery.ts'
+import { predictScope } from '../../../state/keys/slots/predict-scope.ts'
+import { scopeForMove, scopeOf } from '../../../state/keys/slots/scope.ts'
 import {
   chooseSurvivor,
   hasQuorum,

@@ -6,8 +6,8 @@
  * number than it has seen, and changes a replica only for the latest attempt.
  */
 
-import { toStorageError } from '../../base/errors/errors.ts'
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
+import { toStorageError } from '../../../base/errors/errors.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
 import {
   integerBetween,
   isCount,
@@ -17,15 +17,15 @@ import {
   objectWith,
   oneOf,
   type Shape,
-} from '../../base/json/json-shape.ts'
-import { readJson } from '../../base/json/read-json.ts'
-import type { LogPosition, Term } from '../../base/log-entry.ts'
-import { FENCE_SHAPE, isFenced, type NodeFence } from '../../base/node-fence.ts'
-import { writeJson } from '../../cluster/cluster-machine.ts'
-import { clockOffsetOf, logicalNowMs } from '../../env/clock.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import { timedRequest } from '../../replica/transport/timed-request.ts'
-import type { LocalNode } from '../control/local-node.ts'
+} from '../../../base/json/json-shape.ts'
+import { readJson } from '../../../base/json/read-json.ts'
+import type { LogPosition, Term } from '../../../base/log-entry.ts'
+import { FENCE_SHAPE, isFenced, type NodeFence } from '../../../base/node-fence.ts'
+import { clockOffsetOf, logicalNowMs } from '../../../env/clock.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import { timedRequest } from '../../../replica/transport/timed-request.ts'
+import { writeJson } from '../../../state/cluster/cluster-machine.ts'
+import type { LocalNode } from '../../control/local-node.ts'
 import type { FenceKeeper } from './fence-keeper.ts'
 import { type ForcedCommand, forcedPayloads } from './forced-entries.ts'
 import {

@@ -8,27 +8,32 @@
  * Failure model: the coordinator stores nothing. Each step leaves a state from which any live node can plan and finish the rest.
  */
 
-import { StorageError, storageError, toStorageError } from '../../base/errors/errors.ts'
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import { isFenced } from '../../base/node-fence.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import { sleep } from '../../env/clock.ts'
-import type { RecoverRequest } from '../../redis/server-facts.ts'
-import { restoreEngineName } from '../../replica/lifecycle/open-group.ts'
-import { manifestObject } from '../../storage/backup/backup-objects.ts'
-import { type Damage, damageOf } from '../../storage/backup/proof-record.ts'
-import type { RestorePlan } from '../archive/replay-plan.ts'
-import { recoverGroupCommand } from '../backup/restore-node.ts'
-import type { LocalNode } from '../control/local-node.ts'
-import { submitControl } from '../wiring/submit-control.ts'
+import { StorageError, storageError, toStorageError } from '../../../base/errors/errors.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
+import { isFenced } from '../../../base/node-fence.ts'
+import { sleep } from '../../../env/clock.ts'
+import type { RecoverRequest } from '../../../redis/server-facts.ts'
+import { restoreEngineName } from '../../../replica/lifecycle/open-group.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import { manifestObject } from '../../backup/format/backup-objects.ts'
+import { type Damage, damageOf } from '../../backup/format/proof-record.ts'
+import type { RestorePlan } from '../../backup/restore/replay-plan.ts'
+import { recoverGroupCommand } from '../../backup/restore/restore-node.ts'
+import type { LocalNode } from '../../control/local-node.ts'
+import { submitControl } from '../../routing/submit-control.ts'
 import { relaxTables } from './accept-loss.ts'
 import { TableCheck, type TableConflict } from './check-tables.ts'
 import type { LiveReplica, RecoveryRefusal } from './choose-survivor.ts'
 import { type ForcedCommand } from './forced-entries.ts'
-import { type LostGroup, planRecovery, type RecoveryPlan, type RefusedPlan } from './plan-recovery.ts'
-import type { AgentNode } from './recovery-agent.ts'
-import { type AgentRequest, PADDING_MAX, RecoveryAgent } from './recovery-agent.ts'
-import { fullName, type RecoveryProgress, type RecoverySummary, summarizeGroups } from './recovery-summary.ts'
+import { type LostGroup, planRecovery, type RecoveryPlan, type RefusedPlan } from './plan-quorum-recovery.ts'
+import type { AgentNode } from './quorum-recovery-agent.ts'
+import { type AgentRequest, PADDING_MAX, RecoveryAgent } from './quorum-recovery-agent.ts'
+import {
+  fullName,
+  type RecoveryProgress,
+  type RecoverySummary,
+  summarizeGroups,
+} from './quorum-recovery-summary.ts'
 import { lastOf, type ReplicaReport, type TableCatalog } from './replica-report.ts'
 import type { RestoringNode } from './restore-lost-group.ts'
 import {

@@ -1,15 +1,20 @@
 /** A recovery as operators see it: the replies of HOLDFAST.RECOVER. Pure. */
-import { slotOfShard } from '../../base/buckets.ts'
-import { CONTROL_GROUP, type GroupId } from '../../base/ids.ts'
-import type { LogPosition } from '../../base/log-entry.ts'
-import { isFenced } from '../../base/node-fence.ts'
-import { type Catalog, type GroupRecord, groupOfSlot, type NodeRecord } from '../../cluster/catalog.ts'
-import { recover } from '../../cluster/quorum-recovery.ts'
-import type { Collection, Collections } from '../../collections/catalog/collections.ts'
-import { shardId } from '../../collections/shard/shard-records.ts'
-import type { RestorePlan } from '../archive/replay-plan.ts'
+import { slotOfShard } from '../../../base/buckets.ts'
+import { CONTROL_GROUP, type GroupId } from '../../../base/ids.ts'
+import type { LogPosition } from '../../../base/log-entry.ts'
+import { isFenced } from '../../../base/node-fence.ts'
+import {
+  type Catalog,
+  type GroupRecord,
+  groupOfSlot,
+  type NodeRecord,
+} from '../../../state/cluster/catalog.ts'
+import { recover } from '../../../state/cluster/quorum-recovery.ts'
+import type { Collection, Collections } from '../../../state/tables/catalog/collections.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import type { RestorePlan } from '../../backup/restore/replay-plan.ts'
 import type { RecoveryRefusal } from './choose-survivor.ts'
-import type { RecoveryPlan } from './plan-recovery.ts'
+import type { RecoveryPlan } from './plan-quorum-recovery.ts'
 import { lastOf } from './replica-report.ts'
 
 /** A table that disagrees with the catalog. `effects` says what a recovery does to it if the operator accepts the loss. */

@@ -4,12 +4,18 @@
  *
  * The groups' own scopes are the truth, and the catalog is corrected to match them. Only lost groups are changed.
  */
-import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot } from '../../base/buckets.ts'
-import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
-import { allSlotsOf, type Catalog, groupOfSlot, moveOfSlot, type SlotMove } from '../../cluster/catalog.ts'
-import type { SlotCorrections } from '../../cluster/quorum-recovery.ts'
-import type { DisownedSlots } from '../../kv/slots/recover-group.ts'
-import type { SlotRange } from '../../kv/slots/scope.ts'
+import { BUCKET_COUNT, FIRST_BUCKET_SLOT, isBucketSlot } from '../../../base/buckets.ts'
+import { type GroupId, SLOT_COUNT } from '../../../base/ids.ts'
+import {
+  allSlotsOf,
+  type Catalog,
+  groupOfSlot,
+  moveOfSlot,
+  type SlotMove,
+} from '../../../state/cluster/catalog.ts'
+import type { SlotCorrections } from '../../../state/cluster/quorum-recovery.ts'
+import type { DisownedSlots } from '../../../state/keys/slots/recover-group.ts'
+import type { SlotRange } from '../../../state/keys/slots/scope.ts'
 import type { RecoveryRefusal } from './choose-survivor.ts'
 
 /** The slots of a group at the end of its best log. */

@@ -1,6 +1,6 @@
 /** What a node reports about its replicas, from which a recovery is planned (docs/internals/design/quorum-recovery.md). */
-import type { ByteString } from '../../base/bytes.ts'
-import { CONTROL_GROUP, type GroupId, type NodeId, type ReplicaId } from '../../base/ids.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { CONTROL_GROUP, type GroupId, type NodeId, type ReplicaId } from '../../../base/ids.ts'
 import {
   isBoolean,
   isCount,
@@ -9,28 +9,28 @@ import {
   nullable,
   objectWith,
   type Shape,
-} from '../../base/json/json-shape.ts'
-import { type Entry, EntryKind, type LogIndex, type LogPosition, type Term } from '../../base/log-entry.ts'
-import type { KeyValue } from '../../base/machine.ts'
-import { FENCE_SHAPE, type NodeFence } from '../../base/node-fence.ts'
-import { allSlotsOf, type Catalog, type GroupRecord, hasBuckets } from '../../cluster/catalog.ts'
-import { CATALOG_KEY, type Configuration } from '../../cluster/cluster-machine.ts'
-import { catalogOf } from '../../collections/catalog/catalog-records.ts'
-import type { Collections } from '../../collections/catalog/collections.ts'
-import { isActive } from '../../collections/jobs/job.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { decodeCommand } from '../../kv/command-codec.ts'
-import { moveProgressRange, readU64 } from '../../kv/record-keys.ts'
-import { parseProgress } from '../../kv/slots/move-progress.ts'
-import { type ScopeStep, scopeStepsOf } from '../../kv/slots/predict-scope.ts'
-import { isVoter, type Membership } from '../../raft/membership.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { GroupHost } from '../../replica/host/group-host.ts'
-import { decodePayload, lastVersion, payloadTimeMs } from '../../replica/log/entry-payload.ts'
-import { updateIn } from '../collections/collection-catalog.ts'
-import type { ControlCommand, ControlReply } from '../control/control-machine.ts'
-import { predictCatalog } from '../control/predict-catalog.ts'
-import type { Machines } from '../machines.ts'
+} from '../../../base/json/json-shape.ts'
+import { type Entry, EntryKind, type LogIndex, type LogPosition, type Term } from '../../../base/log-entry.ts'
+import type { KeyValue } from '../../../base/machine.ts'
+import { FENCE_SHAPE, type NodeFence } from '../../../base/node-fence.ts'
+import { isVoter, type Membership } from '../../../raft/membership.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { GroupHost } from '../../../replica/host/group-host.ts'
+import { decodePayload, lastVersion, payloadTimeMs } from '../../../replica/log/entry-payload.ts'
+import { allSlotsOf, type Catalog, type GroupRecord, hasBuckets } from '../../../state/cluster/catalog.ts'
+import { CATALOG_KEY, type Configuration } from '../../../state/cluster/cluster-machine.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { decodeCommand } from '../../../state/keys/command-codec.ts'
+import { moveProgressRange, readU64 } from '../../../state/keys/record-keys.ts'
+import { parseProgress } from '../../../state/keys/slots/move-progress.ts'
+import { type ScopeStep, scopeStepsOf } from '../../../state/keys/slots/predict-scope.ts'
+import type { ControlCommand, ControlReply } from '../../../state/machines/control-machine.ts'
+import { catalogOf } from '../../../state/tables/catalog/catalog-records.ts'
+import type { Collections } from '../../../state/tables/catalog/collections.ts'
+import { isActive } from '../../../state/tables/jobs/job.ts'
+import { predictCatalog } from '../../control/predict-catalog.ts'
+import type { Machines } from '../../routing/machines.ts'
+import { updateIn } from '../../tables/collection-catalog.ts'
 
 /** Why a group cannot continue from a replica. A permanent defect needs a peer, and any other may pass. */
 export type ReplicaDefect = { readonly isPermanent: boolean; readonly reason: string }

@@ -1,11 +1,14 @@
 /** Reads what the shards of a replica show about their tables. It needs no quorum and no loaded view. */
-import type { ByteString } from '../../base/bytes.ts'
-import type { KeyRange, KeyValue } from '../../base/machine.ts'
-import { SHARD_ID_BYTES } from '../../base/shard.ts'
-import { millisecondsOf } from '../../collections/hybrid-time.ts'
-import { decodeRecord, plainBatches, REVISION_FIELD } from '../../collections/record-batch.ts'
-import { FIRST_FIELD_ID } from '../../collections/schema.ts'
-import { CONSTRAINTS_KEY } from '../../collections/shard/guarded-write.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { KeyRange, KeyValue } from '../../../base/machine.ts'
+import { SHARD_ID_BYTES } from '../../../base/shard.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { SHARD_RECORDS, shardPrefix, shardPrefixLengthOf } from '../../../state/keys/record-keys.ts'
+import { millisecondsOf } from '../../../state/tables/hybrid-time.ts'
+import { decodeRecord, plainBatches, REVISION_FIELD } from '../../../state/tables/record-batch.ts'
+import { FIRST_FIELD_ID } from '../../../state/tables/schema.ts'
+import { CONSTRAINTS_KEY } from '../../../state/tables/shard/guarded-write.ts'
 import {
   batchKey,
   EMPTY_HEAD,
@@ -17,12 +20,9 @@ import {
   type ShardName,
   sequenceOfBatch,
   shardId,
-} from '../../collections/shard/shard-records.ts'
-import { parseFence, type WriteFence } from '../../collections/shard/write-fence.ts'
-import { revisionsIn } from '../../collections/view/early-columns.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import { SHARD_RECORDS, shardPrefix, shardPrefixLengthOf } from '../../kv/record-keys.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
+} from '../../../state/tables/shard/shard-records.ts'
+import { parseFence, type WriteFence } from '../../../state/tables/shard/write-fence.ts'
+import { revisionsIn } from '../../../state/tables/view/early-columns.ts'
 import { unappliedCommands } from './replica-report.ts'
 
 /** The applied state of a replica, or the state that was restored for a group. */

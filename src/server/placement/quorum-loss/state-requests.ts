@@ -1,6 +1,6 @@
 /** The requests with which a coordinator reads the state of a data group, on a survivor or in a restored backup. */
-import type { GroupId } from '../../base/ids.ts'
-import type { ShardName } from '../../collections/shard/shard-records.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { ShardName } from '../../../state/tables/shard/shard-records.ts'
 import {
   type BatchSummary,
   type GroupState,

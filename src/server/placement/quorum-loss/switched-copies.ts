@@ -2,14 +2,14 @@
  * Checks that a lost group has the copies to which rebuilds and replacements have switched their tables
  * (docs/internals/design/quorum-recovery.md#rebuilt-tables).
  */
-import { slotOfShard } from '../../base/buckets.ts'
-import type { GroupId } from '../../base/ids.ts'
-import { recover } from '../../cluster/quorum-recovery.ts'
-import type { Collections } from '../../collections/catalog/collections.ts'
-import { EMPTY_HEAD, shardId } from '../../collections/shard/shard-records.ts'
-import { isCopyMarker } from '../collections/mark-copy.ts'
-import type { RecoveryPlan } from './plan-recovery.ts'
-import { shardsIn } from './recovery-summary.ts'
+import { slotOfShard } from '../../../base/buckets.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import { recover } from '../../../state/cluster/quorum-recovery.ts'
+import type { Collections } from '../../../state/tables/catalog/collections.ts'
+import { EMPTY_HEAD, shardId } from '../../../state/tables/shard/shard-records.ts'
+import { isCopyMarker } from '../../tables/mark-copy.ts'
+import type { RecoveryPlan } from './plan-quorum-recovery.ts'
+import { shardsIn } from './quorum-recovery-summary.ts'
 import { type GroupState, readFacts } from './shard-facts.ts'
 
 /** A shard has its whole copy once its sequence has reached `next`. */

@@ -7,14 +7,14 @@ import {
   type Collections,
   fieldWithId,
   type RowMark,
-} from '../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../collections/catalog/constraints.ts'
-import { isLinked, namesIn, referencesFrom } from '../../collections/catalog/references.ts'
-import { isInEffect, type MarkSubject, rowMarksOf } from '../../collections/catalog/row-marks.ts'
-import { nameOfRule } from '../../collections/catalog/unique-declarations.ts'
-import { fieldNamed } from '../../collections/schema.ts'
-import { EMPTY_HEAD } from '../../collections/shard/shard-records.ts'
-import { FenceLevel } from '../../collections/shard/write-fence.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import { isLinked, namesIn, referencesFrom } from '../../../state/tables/catalog/references.ts'
+import { isInEffect, type MarkSubject, rowMarksOf } from '../../../state/tables/catalog/row-marks.ts'
+import { nameOfRule } from '../../../state/tables/catalog/unique-declarations.ts'
+import { fieldNamed } from '../../../state/tables/schema.ts'
+import { EMPTY_HEAD } from '../../../state/tables/shard/shard-records.ts'
+import { FenceLevel } from '../../../state/tables/shard/write-fence.ts'
 import type { BatchSummary, ShardFacts } from './shard-facts.ts'
 
 /** One shard of a table, as the replica from which its group continues has it. */

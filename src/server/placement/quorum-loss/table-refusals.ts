@@ -1,13 +1,13 @@
 /** Words the conflicts between tables and their catalog for the operator. Pure. */
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { isFenced } from '../../base/node-fence.ts'
-import type { Referrer } from '../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../collections/catalog/constraints.ts'
-import { referrersOf, uniqueOfFields } from '../../collections/catalog/references.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { isFenced } from '../../../base/node-fence.ts'
+import type { Referrer } from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import { referrersOf, uniqueOfFields } from '../../../state/tables/catalog/references.ts'
 import type { TableConflict } from './check-tables.ts'
 import type { RecoveryRefusal } from './choose-survivor.ts'
-import type { RecoveryPlan } from './plan-recovery.ts'
-import { type ConflictSummary, fullName } from './recovery-summary.ts'
+import type { RecoveryPlan } from './plan-quorum-recovery.ts'
+import { type ConflictSummary, fullName } from './quorum-recovery-summary.ts'
 import { describeChange } from './table-conflicts.ts'
 
 /** The name that `--accept-loss` takes. A table that the catalog does not list has only its ID. */

@@ -1,16 +1,16 @@
 /** Ends or repeats the background work on tables whose progress a data group has lost with its newest entries. */
 
-import type { GroupId } from '../../base/ids.ts'
-import type { Catalog } from '../../cluster/catalog.ts'
-import { isActive } from '../../collections/jobs/job.ts'
-import { parseDropped, parseHeadReply, ShardStep } from '../../collections/shard/execute-shard.ts'
-import { shardId } from '../../collections/shard/shard-records.ts'
-import type { CollectionService } from '../collections/collection-service.ts'
-import { requestShardErasure } from '../collections/compaction/merge-record.ts'
-import type { LocalNode } from '../control/local-node.ts'
-import { submitControl } from '../wiring/submit-control.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { Catalog } from '../../../state/cluster/catalog.ts'
+import { isActive } from '../../../state/tables/jobs/job.ts'
+import { parseDropped, parseHeadReply, ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import type { LocalNode } from '../../control/local-node.ts'
+import { submitControl } from '../../routing/submit-control.ts'
+import type { CollectionService } from '../../tables/collection-service.ts'
+import { requestShardErasure } from '../../tables/compaction/merge-record.ts'
 import type { TableConflict } from './check-tables.ts'
-import { shardsIn } from './recovery-summary.ts'
+import { shardsIn } from './quorum-recovery-summary.ts'
 
 const DROPPED_BATCHES_MAX = 32
 

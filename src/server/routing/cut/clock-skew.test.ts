@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom } from '../../../sim/world/random.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
 import { latestSafeTimeMs, skewBoundMs } from './clock-skew.ts'
 
 test('clocks agree only if precise readings overlap', () => {

@@ -8,14 +8,14 @@
  * Failure model: nothing here throws. A lost message, an election or an expired lease makes the attempt inconsistent, and
  * the caller retries. Safety depends only on log positions, not on leases or clocks.
  */
-import { backoff } from '../../base/backoff.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { type GroupId, type ReplicaId } from '../../base/ids.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import { timedRequest } from '../../replica/transport/timed-request.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
+import { backoff } from '../../../base/backoff.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type GroupId, type ReplicaId } from '../../../base/ids.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import { timedRequest } from '../../../replica/transport/timed-request.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
 import { type ClockOffset, skewBoundMs } from './clock-skew.ts'
 import {
   LEASE_MS_MAX,

@@ -4,16 +4,16 @@
  *
  * Failure model: the lease ends a pause whose coordinator has failed.
  */
-import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import { readGroupId } from '../../base/read-group-id.ts'
-import { SHARD_ID_BYTES } from '../../base/shard.ts'
-import { SnapshotStep } from '../../collections/shard/snapshot-steps.ts'
-import { type Clock, clockOffsetOf } from '../../env/clock.ts'
-import type { KvCommand } from '../../kv/command.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import { type ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteWriter } from '../../../base/byte-writer.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
+import { readGroupId } from '../../../base/read-group-id.ts'
+import { SHARD_ID_BYTES } from '../../../base/shard.ts'
+import { type Clock, clockOffsetOf } from '../../../env/clock.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { SnapshotStep } from '../../../state/tables/shard/snapshot-steps.ts'
 
 export const PauseStep = { probe: 0, pause: 1, resume: 2 } as const
 export const LEASE_MS_MAX = 1_280

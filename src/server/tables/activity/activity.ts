@@ -3,18 +3,22 @@
  * samples expire when a call ends or a report is read.
  */
 
-import type { CancelSignal } from '../../base/cancellation.ts'
-import { StorageError } from '../../base/errors/errors.ts'
-import { InFlight } from '../../base/in-flight.ts'
-import { type Collection, type Collections, collectionWithId } from '../../collections/catalog/collections.ts'
-import { PermissionDenied } from '../../collections/request/request-error.ts'
-import type { ActivityView, RunningCall } from '../../dashboard/state.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Measurements } from '../monitoring/measurements.ts'
-import { RecentCount } from '../monitoring/recent-count.ts'
-import { RowCallLatencies } from '../monitoring/row-call-latencies.ts'
+import type { CancelSignal } from '../../../base/cancellation.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { InFlight } from '../../../base/in-flight.ts'
+import type { ActivityView, RunningCall } from '../../../dashboard/state.ts'
+import type { Clock } from '../../../env/clock.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionWithId,
+} from '../../../state/tables/catalog/collections.ts'
+import { PermissionDenied } from '../../../state/tables/request/request-error.ts'
+import type { Measurements } from '../../common/measurements.ts'
+import { RecentCount } from '../../common/recent-count.ts'
+import { showShape } from '../../views/query-shape.ts'
 import { CallTotals, showCaller } from './call-totals.ts'
-import { showShape } from './query-shape.ts'
+import { RowCallLatencies } from './row-call-latencies.ts'
 import { type Caller, TrackedCall } from './tracked-call.ts'
 
 const WINDOW_MS = 60_000

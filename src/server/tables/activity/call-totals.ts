@@ -1,11 +1,14 @@
 /** The totals of row calls by table and query shape, and by bucket. Adding a call of a known shape allocates nothing. */
 
-import { isBucketed } from '../../base/buckets.ts'
-
-import { type Collection, type Collections, collectionWithId } from '../../collections/catalog/collections.ts'
-import type { OrderKey } from '../../collections/view/row-order.ts'
-import type { BucketLoad, QueryTotals } from '../../dashboard/state.ts'
-import { missingIndex, shapeNamed, showShape } from './query-shape.ts'
+import { isBucketed } from '../../../base/buckets.ts'
+import type { BucketLoad, QueryTotals } from '../../../dashboard/state.ts'
+import {
+  type Collection,
+  type Collections,
+  collectionWithId,
+} from '../../../state/tables/catalog/collections.ts'
+import type { OrderKey } from '../../../state/tables/view/row-order.ts'
+import { missingIndex, shapeNamed, showShape } from '../../views/query-shape.ts'
 import { type Caller, NO_ORDER, shardMask, type TrackedCall } from './tracked-call.ts'
 
 /** Further shapes share one entry for each table and operation. */

@@ -1,10 +1,10 @@
 /** Records the latency and outcome of row reads and writes, over gRPC, REST or the library. */
-import { StorageError } from '../../base/errors/errors.ts'
-import { type DurationHistogram, statusOf } from '../../base/operation-latencies.ts'
-import { PermissionDenied, RequestError } from '../../collections/request/request-error.ts'
-import type { TrackedCall } from '../activity/tracked-call.ts'
-import { ChangeRefused } from '../collections/collection-catalog.ts'
-import type { Measurements } from './measurements.ts'
+import { StorageError } from '../../../base/errors/errors.ts'
+import { type DurationHistogram, statusOf } from '../../../base/operation-latencies.ts'
+import { PermissionDenied, RequestError } from '../../../state/tables/request/request-error.ts'
+import type { Measurements } from '../../common/measurements.ts'
+import { ChangeRefused } from '../collection-catalog.ts'
+import type { TrackedCall } from './tracked-call.ts'
 
 export class RowCallLatencies {
   readonly #measurements: Measurements

@@ -1,20 +1,20 @@
 /** The accounting of one row call while it runs. The statements report to it, and `Activity` adds it to the totals at its end. */
 
-import type { Origin, Principal } from '../../auth/access.ts'
-import { Cancellation, type CancelSignal } from '../../base/cancellation.ts'
-import { storageError } from '../../base/errors/errors.ts'
-import type { Collection } from '../../collections/catalog/collections.ts'
-import type { Program } from '../../collections/executor/program.ts'
-import type { OrderKey } from '../../collections/view/row-order.ts'
-import { PlanCache } from '../collections/statements/plan-cache.ts'
-import type { ViewReply, ViewRequest } from '../collections/view-messages.ts'
+import { Cancellation, type CancelSignal } from '../../../base/cancellation.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import type { Origin, Principal } from '../../../state/auth/access.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { Program } from '../../../state/tables/executor/program.ts'
+import type { OrderKey } from '../../../state/tables/view/row-order.ts'
 import {
   type FilterShape,
   NO_FILTER,
   type ShapedFilter,
   type StatementShape,
   shapeOf,
-} from './query-shape.ts'
+} from '../../views/query-shape.ts'
+import type { ViewReply, ViewRequest } from '../../views/view-messages.ts'
+import { PlanCache } from '../statements/plan-cache.ts'
 
 /** The methods that are tracked, and their names in reports. */
 export const TRACKED_METHODS: ReadonlyMap<string, string> = new Map([

@@ -7,14 +7,14 @@
  * for its end and plans the write again. The wait is bounded, because a replacement is aborted when its lease expires.
  */
 
+import { sleep } from '../../../env/clock.ts'
 import {
   type Collection,
   type Collections,
   collectionNamed,
   collectionWithId,
-} from '../../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import { sleep } from '../../../env/clock.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
 import type { Call } from '../service/call.ts'
 
 const POLL_MS = 20

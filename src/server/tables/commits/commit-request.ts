@@ -1,17 +1,20 @@
 /** A frame as the library sends it, and the rules that it must obey before it is planned. */
 
 import { isBucketed } from '../../../base/buckets.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Priority } from '../../../collections/executor/execute-round.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { crossShardError } from '../../../collections/shard-rule.ts'
-import { shardKeyOf } from '../../../collections/sharding.ts'
-import type { DedupTag, WatchedKey } from '../../../kv/command.ts'
-import type { CommandInfo } from '../../../kv/command-info.ts'
-import { isJobCommand } from '../../../kv/outbox/outbox-command.ts'
-import { isAboutAllKeys, isScan } from '../../../kv/slots/command-slots.ts'
-import { TRANSACTION_COMMANDS_MAX, WATCHED_KEYS_MAX } from '../../../kv/transactions/transaction-limits.ts'
 import type { ParsedCommand } from '../../../redis/data-request.ts'
+import type { DedupTag, WatchedKey } from '../../../state/keys/command.ts'
+import type { CommandInfo } from '../../../state/keys/command-info.ts'
+import { isJobCommand } from '../../../state/keys/outbox/outbox-command.ts'
+import { isAboutAllKeys, isScan } from '../../../state/keys/slots/command-slots.ts'
+import {
+  TRANSACTION_COMMANDS_MAX,
+  WATCHED_KEYS_MAX,
+} from '../../../state/keys/transactions/transaction-limits.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { Priority } from '../../../state/tables/executor/execute-round.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { crossShardError } from '../../../state/tables/shard-rule.ts'
+import { shardKeyOf } from '../../../state/tables/sharding.ts'
 import type { AtomicRequest } from '../queue/send-atomic.ts'
 import type { Call } from '../service/call.ts'
 import type { PlannedStatement, RowRequest } from './resolve-statements.ts'

@@ -11,9 +11,9 @@ import {
   type Collections,
   collectionNamed,
   collectionWithId,
-} from '../../../collections/catalog/collections.ts'
-import { HAS_RECEIPT, ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { HAS_RECEIPT, ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import { type Call, databaseOf, type OfCollection } from '../service/call.ts'
 import { shardNumbers } from '../statements/shard-routing.ts'
 

@@ -5,8 +5,8 @@
 
 import { isBucketed } from '../../../base/buckets.ts'
 import { MIGRATION_JOURNAL } from '../../../base/ids.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import { commandKeys } from '../../../kv/command-keys.ts'
+import { commandKeys } from '../../../state/keys/command-keys.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import type { SlotUse } from '../../control/cross-slot-calls.ts'
 import type { Call } from '../service/call.ts'
 import type { MemberRequest } from './commit-request.ts'

@@ -1,8 +1,8 @@
 /** Repeats the attempts of a write while its commit queue finds their plans outdated. */
 
 import { storageError } from '../../../base/errors/errors.ts'
-import { Rejection } from '../../../collections/executor/rejection.ts'
 import { sleep } from '../../../env/clock.ts'
+import { Rejection } from '../../../state/tables/executor/rejection.ts'
 import { CONFLICT_TIMEOUT_MS, conflictTimeout } from '../queue/confirm-command.ts'
 import type { Sending } from '../queue/queued-frame.ts'
 import type { Call } from '../service/call.ts'

@@ -1,7 +1,7 @@
 /** Turns the planned statements of a single write, an atomic commit or a transaction into a member of a frame. */
 
-import { changedByDelete } from '../../../collections/catalog/references.ts'
-import type { ProgramStatement, RowOperation } from '../../../collections/executor/program.ts'
+import { changedByDelete } from '../../../state/tables/catalog/references.ts'
+import type { ProgramStatement, RowOperation } from '../../../state/tables/executor/program.ts'
 import type { FrameMember } from '../queue/frame.ts'
 import { comparedIn } from '../statements/row-plan.ts'
 import type { ShardAttempts } from '../statements/run-statements.ts'

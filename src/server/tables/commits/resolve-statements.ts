@@ -8,7 +8,7 @@ import {
   type Collection,
   type Collections,
   collectionNamed,
-} from '../../../collections/catalog/collections.ts'
+} from '../../../state/tables/catalog/collections.ts'
 import { authorized } from '../service/authorize.ts'
 import { type Action, type Call, databaseOf, findCollection, type OfCollection } from '../service/call.ts'
 import { planStatement } from '../statements/replanning.ts'

@@ -6,15 +6,15 @@
  */
 
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import { type Collection, collectionWithId } from '../../../collections/catalog/collections.ts'
-import type { MemberOutcome } from '../../../collections/executor/execute-round.ts'
-import type { Effect, Program } from '../../../collections/executor/program.ts'
-import { Rejection } from '../../../collections/executor/rejection.ts'
-import { tableOf } from '../../../collections/executor/table.ts'
-import type { HybridTime } from '../../../collections/hybrid-time.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
 import { randomHex } from '../../../env/random.ts'
+import { type Collection, collectionWithId } from '../../../state/tables/catalog/collections.ts'
+import type { MemberOutcome } from '../../../state/tables/executor/execute-round.ts'
+import type { Effect, Program } from '../../../state/tables/executor/program.ts'
+import { Rejection } from '../../../state/tables/executor/rejection.ts'
+import { tableOf } from '../../../state/tables/executor/table.ts'
+import type { HybridTime } from '../../../state/tables/hybrid-time.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
 import type { Frame, FrameReply } from '../queue/frame.ts'
 import { effectOfReceipt } from '../queue/notes.ts'
 import type { Call } from '../service/call.ts'
@@ -259,7 +259,7 @@ export async function ofAllShards(writes: readonly Promise<unknown>[]): Promise<
 
 /**
  * Rethrows a refusal as an error that SDKs do not retry. An automatic retry on the same connection would store a second
- * deduplication record with other keys (collections/shard/request-receipts.ts).
+ * deduplication record with other keys (state/tables/shard/request-receipts.ts).
  */
 function rejectWithoutRetry(error: unknown): never {
   if (!(error instanceof StorageError) || !isRefusal(error)) throw error

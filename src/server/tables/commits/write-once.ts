@@ -9,9 +9,9 @@
  */
 
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { HybridTime } from '../../../collections/hybrid-time.ts'
-import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { HybridTime } from '../../../state/tables/hybrid-time.ts'
+import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
 import { type Call, findCollection, newestVersion, type OfCollection } from '../service/call.ts'
 import { bindReferences } from '../service/define-references.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'

@@ -4,8 +4,8 @@
  * to the writers. New rows make no compaction due, so a bulk load is not delayed.
  */
 
-import { RUN_RECORDS_MAX } from '../../../collections/shard/execute-shard.ts'
 import type { Clock } from '../../../env/clock.ts'
+import { RUN_RECORDS_MAX } from '../../../state/tables/shard/execute-shard.ts'
 
 /** The usual size of one run, which is one log entry. */
 export const RUN_BYTES: number = 1024 * 1024

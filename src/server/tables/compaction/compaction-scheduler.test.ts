@@ -7,9 +7,9 @@ import { createSimClock, WALL_START_MS } from '../../../../sim/world/clock.ts'
 import { createSimLog } from '../../../../sim/world/logger.ts'
 import { createScheduler } from '../../../../sim/world/scheduler.ts'
 import { CollectionClient } from '../../../../test/support/collections/collection-client.ts'
-import { encodeRecordBatch } from '../../../collections/record-batch.ts'
-import { NO_MERGES, shardId } from '../../../collections/shard/shard-records.ts'
-import type { RunningNode } from '../../node-options.ts'
+import { encodeRecordBatch } from '../../../state/tables/record-batch.ts'
+import { NO_MERGES, shardId } from '../../../state/tables/shard/shard-records.ts'
+import type { RunningNode } from '../../node/node-options.ts'
 import { CompactionScheduler, type CompactionSchedulerSources } from './compaction-scheduler.ts'
 
 /** Counts the shard records in the engine of the first data group. */

@@ -1,10 +1,10 @@
 /** Reads and changes a shard's merge record, which holds the requests to compact it (docs/internals/formats/collections.md, "Compaction"). */
 import type { ByteString } from '../../../base/bytes.ts'
-import { encodeRecordBatch } from '../../../collections/record-batch.ts'
-import { ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { MERGES_KEY, parseMerges, type ShardMerges } from '../../../collections/shard/shard-records.ts'
-import { shardPrefix } from '../../../kv/record-keys.ts'
 import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { shardPrefix } from '../../../state/keys/record-keys.ts'
+import { encodeRecordBatch } from '../../../state/tables/record-batch.ts'
+import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { MERGES_KEY, parseMerges, type ShardMerges } from '../../../state/tables/shard/shard-records.ts'
 import type { ShardRouter } from '../shard-router.ts'
 
 /** Reads the local replica, which may be stale. */

@@ -10,16 +10,19 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import type { KeyRange } from '../../../base/machine.ts'
-import { countBits } from '../../../collections/bitmap.ts'
-import { BATCH_BYTES } from '../../../collections/record-batch.ts'
-import { primaryKeyOf } from '../../../collections/schema.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { FrozenState } from '../../../replica/state/frozen-state.ts'
+import { shardPrefix } from '../../../state/keys/record-keys.ts'
+import { countBits } from '../../../state/tables/bitmap.ts'
+import { BATCH_BYTES } from '../../../state/tables/record-batch.ts'
+import { primaryKeyOf } from '../../../state/tables/schema.ts'
 import {
   formatMerge,
   formatSwept,
   hasMerged,
   RUN_RECORDS_MAX,
-} from '../../../collections/shard/execute-shard.ts'
-import type { SequencedRecord } from '../../../collections/shard/merge-run.ts'
+} from '../../../state/tables/shard/execute-shard.ts'
+import type { SequencedRecord } from '../../../state/tables/shard/merge-run.ts'
 import {
   batchKey,
   EMPTY_HEAD,
@@ -28,12 +31,9 @@ import {
   parseHead,
   parseMerges,
   sequenceOfBatch,
-} from '../../../collections/shard/shard-records.ts'
-import { surveyRun } from '../../../collections/shard/survey-run.ts'
-import type { Clock } from '../../../env/clock.ts'
-import { shardPrefix } from '../../../kv/record-keys.ts'
-import type { FrozenState } from '../../../replica/state/frozen-state.ts'
-import type { CollectionViews } from '../collection-views.ts'
+} from '../../../state/tables/shard/shard-records.ts'
+import { surveyRun } from '../../../state/tables/shard/survey-run.ts'
+import type { CollectionViews } from '../../views/collection-views.ts'
 import type { ShardFeed } from '../feeds/shard-feed.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import { isServed } from '../shard-scope.ts'

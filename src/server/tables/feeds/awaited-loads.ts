@@ -1,10 +1,10 @@
 /** Tracks the collections whose load keeps calls waiting, so that a timeout can name them and their progress. */
 
-import type { Principal } from '../../../auth/access.ts'
 import type { ByteString } from '../../../base/bytes.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
 import { rightsOf } from '../../../milvus/rbac/rights.ts'
+import type { Principal } from '../../../state/auth/access.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import type { ShardFeed } from './shard-feed.ts'
 
 /** `text` is a clause such as "the table 'orders' is loading (42%)". */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Clock } from '../../../env/clock.ts'
-import type { ShardDefinition } from '../view-messages.ts'
+import type { ShardDefinition } from '../../views/view-messages.ts'
 import { LoadBudget } from './load-budget.ts'
 
 test('a delete restarts a failed load at once, and repeated failures back off', () => {

@@ -7,12 +7,12 @@
 
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { reserveBytesFor, spareBytesFor } from '../../../base/memory-plan.ts'
-import { decodeStoredBatch, plainBatches } from '../../../collections/record-batch.ts'
-import { isDenseVector, vectorBytes } from '../../../collections/schema.ts'
-import { longBytesIn, mayHaveLongValues } from '../../../collections/view/segment-column.ts'
 import type { Clock } from '../../../env/clock.ts'
 import { type Memory, memoryAdvice } from '../../../env/memory.ts'
-import type { ShardDefinition } from '../view-messages.ts'
+import { decodeStoredBatch, plainBatches } from '../../../state/tables/record-batch.ts'
+import { isDenseVector, vectorBytes } from '../../../state/tables/schema.ts'
+import { longBytesIn, mayHaveLongValues } from '../../../state/tables/view/segment-column.ts'
+import type { ShardDefinition } from '../../views/view-messages.ts'
 
 /** The pause after a failed load is its duration times the number of earlier failures, up to this. */
 const PAUSE_FACTOR_MAX = 3

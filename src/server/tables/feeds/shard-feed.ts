@@ -18,7 +18,11 @@ import type { ByteString } from '../../../base/bytes.ts'
 import type { StorageError } from '../../../base/errors/errors.ts'
 import type { Write } from '../../../base/machine.ts'
 import { reserveBytesFor } from '../../../base/memory-plan.ts'
-import { encodeRecordBatch, extractBatch, isInsertion } from '../../../collections/record-batch.ts'
+import { clockOffsetOf, type Timer } from '../../../env/clock.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { FrozenState } from '../../../replica/state/frozen-state.ts'
+import { shardPrefix } from '../../../state/keys/record-keys.ts'
+import { encodeRecordBatch, extractBatch, isInsertion } from '../../../state/tables/record-batch.ts'
 import {
   EMPTY_HEAD,
   HEAD_KEY,
@@ -30,20 +34,16 @@ import {
   type ShardMerges,
   sequenceOfBatch,
   u64Bytes,
-} from '../../../collections/shard/shard-records.ts'
-import { PINS_KEY, pinnedBelow } from '../../../collections/shard/snapshot-steps.ts'
-import { clockOffsetOf, type Timer } from '../../../env/clock.ts'
-import { shardPrefix } from '../../../kv/record-keys.ts'
-import type { AnyGroup } from '../../../replica/group/group-factory.ts'
-import type { FrozenState } from '../../../replica/state/frozen-state.ts'
+} from '../../../state/tables/shard/shard-records.ts'
+import { PINS_KEY, pinnedBelow } from '../../../state/tables/shard/snapshot-steps.ts'
+import type { ViewStage } from '../../common/warmth.ts'
+import type { ShardDefinition } from '../../views/view-messages.ts'
 import { CompactionPace } from '../compaction/compaction-pace.ts'
 import { SmallRecordCounter } from '../compaction/small-record-counter.ts'
 import { hasLeft, isInState, isServed } from '../shard-scope.ts'
-import type { ShardDefinition } from '../view-messages.ts'
 import { IndexProgress } from '../warmth/index-progress.ts'
 import { agreesWith, appendsOnly } from '../warmth/preload-checks.ts'
 import { ViewHandover } from '../warmth/view-handover.ts'
-import type { ViewStage } from '../warmth/warmth.ts'
 import { LoadBudget, residentBytes, rowBytesMin } from './load-budget.ts'
 import { SequenceWaiters } from './sequence-waiters.ts'
 import {

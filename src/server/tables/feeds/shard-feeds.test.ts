@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimClock } from '../../../../sim/world/clock.ts'
 import { createScheduler } from '../../../../sim/world/scheduler.ts'
-import { parseShardId, shardId } from '../../../collections/shard/shard-records.ts'
+import { parseShardId, shardId } from '../../../state/tables/shard/shard-records.ts'
 import { type FeedSources, ShardFeeds } from './shard-feeds.ts'
 
 test('many collections are reconciled over several turns, and one that is read at once', async () => {

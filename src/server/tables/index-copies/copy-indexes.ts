@@ -5,7 +5,7 @@
  * callback can end the work with an error.
  */
 import type { Logger } from '../../../env/logger.ts'
-import { transferEach } from '../../../storage/objects/pipelining.ts'
+import { transferEach } from '../../../env/pipelining.ts'
 import type { IndexDirectory } from './index-directory.ts'
 import { type IndexOffer, totalBytes } from './index-offer.ts'
 

@@ -9,7 +9,7 @@ import {
   formatIndexFile,
   parseIndexFile,
   parsePostingsFile,
-} from '../view-host/vector-indexes/index-file-name.ts'
+} from '../../views/vector-indexes/index-file-name.ts'
 
 /** The most files in a peer's listing or in a manifest, whose sizes are limited. */
 export const LISTED_FILES_MAX = 4_096

@@ -7,7 +7,6 @@
  * it.
  */
 import { StorageError } from '../../../base/errors/errors.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
 import {
   type Append,
   type Appended,
@@ -16,9 +15,10 @@ import {
   type JobCommand,
   type Lane,
   type OutboxPart,
-} from '../../../kv/outbox/outbox-command.ts'
-import type { ErrorReply, Reply } from '../../../kv/reply.ts'
-import { slotOf } from '../../../kv/slot.ts'
+} from '../../../state/keys/outbox/outbox-command.ts'
+import type { ErrorReply, Reply } from '../../../state/keys/reply.ts'
+import { slotOf } from '../../../state/keys/slot.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
 import type { KeyCommand } from '../queue/frame.ts'
 import type { Call } from '../service/call.ts'
 import { bytesOfCommand } from '../shard-router.ts'

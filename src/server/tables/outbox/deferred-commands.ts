@@ -5,10 +5,10 @@
  */
 
 import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
-import { bucketOf } from '../../../collections/sharding.ts'
-import { hasCrossRouteDependency } from '../../../kv/outbox/command-dependencies.ts'
-import { isJobCommand } from '../../../kv/outbox/outbox-command.ts'
-import { slotOf } from '../../../kv/slot.ts'
+import { hasCrossRouteDependency } from '../../../state/keys/outbox/command-dependencies.ts'
+import { isJobCommand } from '../../../state/keys/outbox/outbox-command.ts'
+import { slotOf } from '../../../state/keys/slot.ts'
+import { bucketOf } from '../../../state/tables/sharding.ts'
 import type { CommitRequest, MemberRequest } from '../commits/commit-request.ts'
 import { formerTargets } from '../commits/former-targets.ts'
 import type { PlannedStatement } from '../commits/resolve-statements.ts'

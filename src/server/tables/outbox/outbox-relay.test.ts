@@ -8,13 +8,13 @@ import { createKvClient, type KvClient } from '../../../../test/support/kv-clien
 import { FIRST_BUCKET_SLOT, isBucketSlot } from '../../../base/buckets.ts'
 import { ByteReader } from '../../../base/byte-reader.ts'
 import { ByteWriter } from '../../../base/byte-writer.ts'
-import type { KvCommand } from '../../../kv/command.ts'
-import { decodeCommand, encodeCommand } from '../../../kv/command-codec.ts'
-import { type Delivery, STALE_LEASE_CHECK } from '../../../kv/outbox/outbox-command.ts'
-import type { Reply } from '../../../kv/reply.ts'
-import { slotOf } from '../../../kv/slot.ts'
-import { outcomeOfReply } from '../../../kv/transactions/atomic-outcome.ts'
-import { LEASE_LOST } from '../../../kv/types/queue/leases.ts'
+import type { KvCommand } from '../../../state/keys/command.ts'
+import { decodeCommand, encodeCommand } from '../../../state/keys/command-codec.ts'
+import { type Delivery, STALE_LEASE_CHECK } from '../../../state/keys/outbox/outbox-command.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
+import { slotOf } from '../../../state/keys/slot.ts'
+import { outcomeOfReply } from '../../../state/keys/transactions/atomic-outcome.ts'
+import { LEASE_LOST } from '../../../state/keys/types/queue/leases.ts'
 import { type CheckedJob, checkJobs, outboxPartOf } from './commit-jobs.ts'
 import { OutboxRelay } from './outbox-relay.ts'
 
@@ -40,7 +40,11 @@ class Groups {
   })
 
   check(args: string[], readsFences = false): Promise<readonly CheckedJob[]> {
-    return checkJobs(this.relay, [{ command: { args, database: 0, member: 0 }, position: 0, ...LANE }], readsFences)
+    return checkJobs(
+      this.relay,
+      [{ command: { args, database: 0, member: 0 }, position: 0, ...LANE }],
+      readsFences,
+    )
   }
 
   append(jobs: readonly CheckedJob[]): ReturnType<typeof outcomeOfReply> {

@@ -18,8 +18,8 @@ import {
   type Lane,
   type Message,
   type OutboxStep,
-} from '../../../kv/outbox/outbox-command.ts'
-import { type ErrorReply, isError, type Reply } from '../../../kv/reply.ts'
+} from '../../../state/keys/outbox/outbox-command.ts'
+import { type ErrorReply, isError, type Reply } from '../../../state/keys/reply.ts'
 import type { ShardRouter } from '../shard-router.ts'
 
 const PAGE_MESSAGES = 128

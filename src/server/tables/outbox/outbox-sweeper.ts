@@ -7,19 +7,19 @@
 import { BUCKET_COUNT, FIRST_BUCKET_SLOT } from '../../../base/buckets.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
 import type { GroupId } from '../../../base/ids.ts'
-import { type Catalog, groupOfSlot } from '../../../cluster/catalog.ts'
 import { type Clock, logicalNowMs, type Timer } from '../../../env/clock.ts'
 import { type Logger, USER_TEXT_FIELD } from '../../../env/logger.ts'
 import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { type Catalog, groupOfSlot } from '../../../state/cluster/catalog.ts'
 import {
   type Delivery,
   isCompletion,
   type Lane,
   type OutboxCommand,
   SEQUENCES_PER_MS,
-} from '../../../kv/outbox/outbox-command.ts'
-import type { AnyGroup } from '../../../replica/group/group-factory.ts'
-import type { Metric } from '../../monitoring/metrics-text.ts'
+} from '../../../state/keys/outbox/outbox-command.ts'
+import type { Metric } from '../../common/metrics-text.ts'
 import type { Listed, OutboxRelay } from './outbox-relay.ts'
 
 const SWEEP_MS = 1_000

@@ -108,7 +108,11 @@ export class CommitQueue implements RoundOwner {
       const busy = frame.shards.filter(
         (one) =>
           awaited.has(one.shard) ||
-          !states.admits(one, round, isPipelined && !queued.isStrict && !queued.isUnchained ? this.#roundsMaxOn(one) : 1),
+          !states.admits(
+            one,
+            round,
+            isPipelined && !queued.isStrict && !queued.isUnchained ? this.#roundsMaxOn(one) : 1,
+          ),
       )
       if (busy.length === 0) {
         const joined = round ?? new Round(this)

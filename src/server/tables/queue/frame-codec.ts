@@ -17,8 +17,8 @@ import {
   tupleOf,
 } from '../../../base/json/json-shape.ts'
 import { SHARD_ID_BYTES } from '../../../base/shard.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { decodeValue, withEncoding } from '../../../collections/values/value-codec.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { decodeValue, withEncoding } from '../../../state/tables/values/value-codec.ts'
 import type { Frame } from './frame.ts'
 
 const isObject = objectWith({})

@@ -4,21 +4,21 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
+import type { DedupTag, WatchedKey } from '../../../state/keys/command.ts'
+import type { Appended } from '../../../state/keys/outbox/outbox-command.ts'
+import type { ErrorReply, Reply } from '../../../state/keys/reply.ts'
+import type { AtomicOutcome } from '../../../state/keys/transactions/atomic-outcome.ts'
 import {
   type Collection,
   type Collections,
   collectionWithId,
-} from '../../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import type { Member, MemberOutcome } from '../../../collections/executor/execute-round.ts'
-import type { HybridTime } from '../../../collections/hybrid-time.ts'
-import type { KeyRange } from '../../../collections/shard/given-keys.ts'
-import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
-import { parseShardId } from '../../../collections/shard/shard-records.ts'
-import type { DedupTag, WatchedKey } from '../../../kv/command.ts'
-import type { Appended } from '../../../kv/outbox/outbox-command.ts'
-import type { ErrorReply, Reply } from '../../../kv/reply.ts'
-import type { AtomicOutcome } from '../../../kv/transactions/atomic-outcome.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import type { Member, MemberOutcome } from '../../../state/tables/executor/execute-round.ts'
+import type { HybridTime } from '../../../state/tables/hybrid-time.ts'
+import type { KeyRange } from '../../../state/tables/shard/given-keys.ts'
+import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
+import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import type { CheckedJob } from '../outbox/commit-jobs.ts'
 
 /** A shard that the members of a frame use. Their operations name it by its position in the frame. */

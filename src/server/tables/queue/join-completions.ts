@@ -3,8 +3,8 @@
  * completions into one command for each queue.
  */
 
-import { isCompletion } from '../../../kv/outbox/outbox-command.ts'
-import type { Reply } from '../../../kv/reply.ts'
+import { isCompletion } from '../../../state/keys/outbox/outbox-command.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
 import type { KeyCommand } from './frame.ts'
 
 type Commands = readonly KeyCommand[]

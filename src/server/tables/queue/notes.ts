@@ -6,9 +6,9 @@
 import { Buffer } from 'node:buffer'
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
 import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
-import type { MemberOutcome, WriteEffect } from '../../../collections/executor/execute-round.ts'
-import { Rejection, type RejectionFields } from '../../../collections/executor/rejection.ts'
-import { parseShardId } from '../../../collections/shard/shard-records.ts'
+import type { MemberOutcome, WriteEffect } from '../../../state/tables/executor/execute-round.ts'
+import { Rejection, type RejectionFields } from '../../../state/tables/executor/rejection.ts'
+import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import type { Frame, Receipt } from './frame.ts'
 
 /** A note keeps returned rows up to this size. */

@@ -1,7 +1,7 @@
 /** A frame while it is in a commit queue, with what its earlier rounds have shown. */
 
 import type { ByteString } from '../../../base/bytes.ts'
-import { findOverlap } from '../../../collections/shard/given-keys.ts'
+import { findOverlap } from '../../../state/tables/shard/given-keys.ts'
 import type { ReadContext } from '../statements/shard-attempt.ts'
 import type { Frame, FrameReply } from './frame.ts'
 

@@ -9,19 +9,19 @@
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import type { MemberOutcome } from '../../../collections/executor/execute-round.ts'
-import { tableOf } from '../../../collections/executor/table.ts'
-import type { EncodedBatch } from '../../../collections/record-batch.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { coverRanges } from '../../../collections/shard/given-keys.ts'
+import { TRANSACTION_BYTES_MAX } from '../../../redis/transactions/client-transaction.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import type { MemberOutcome } from '../../../state/tables/executor/execute-round.ts'
+import { tableOf } from '../../../state/tables/executor/table.ts'
+import type { EncodedBatch } from '../../../state/tables/record-batch.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { coverRanges } from '../../../state/tables/shard/given-keys.ts'
 import {
   isAccepted,
   parseGuardedOutcome,
   type WriteGuards,
-} from '../../../collections/shard/guarded-write.ts'
-import { TRANSACTION_BYTES_MAX } from '../../../redis/transactions/client-transaction.ts'
+} from '../../../state/tables/shard/guarded-write.ts'
 import { outboxPartOf } from '../outbox/commit-jobs.ts'
 import { bytesOfCommand, type ShardRouter } from '../shard-router.ts'
 import { type Frame, type FrameKeys, type FrameReply, hasSucceeded } from './frame.ts'

@@ -7,20 +7,20 @@
  */
 
 import type { CancelSignal } from '../../../base/cancellation.ts'
+import { clockOffsetOf } from '../../../env/clock.ts'
 import {
   executeRound,
   type MemberLimits,
   type Round,
   type RoundOutput,
-} from '../../../collections/executor/execute-round.ts'
-import type { RowOperation } from '../../../collections/executor/program.ts'
-import { FilterError } from '../../../collections/filter/filter-error.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { clockOffsetOf } from '../../../env/clock.ts'
+} from '../../../state/tables/executor/execute-round.ts'
+import type { RowOperation } from '../../../state/tables/executor/program.ts'
+import { FilterError } from '../../../state/tables/filter/filter-error.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import type { RoundRequest } from '../../views/view-messages.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { prefetchKeys, VIEW_BYTES_MAX } from '../statements/run-statements.ts'
 import type { ReadContext, ShardAttempt } from '../statements/shard-attempt.ts'
-import type { RoundRequest } from '../view-messages.ts'
 
 export type RoundRun = {
   readonly round: Round

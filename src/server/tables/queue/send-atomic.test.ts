@@ -3,9 +3,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createKvClient, TEST_START_MS } from '../../../../test/support/kv-client.ts'
 import { BUCKETED_ID_OFFSET } from '../../../base/buckets.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from '../../../kv/sessions/ordered-session.ts'
-import { encodeScope, NO_PEER } from '../../../kv/slots/scope.ts'
+import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from '../../../state/keys/sessions/ordered-session.ts'
+import { encodeScope, NO_PEER } from '../../../state/keys/slots/scope.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import { sendAtomic } from './send-atomic.ts'
 
 const id = Buffer.from(ORDERED_SESSION_PREFIX.padEnd(32, '0'), 'hex').toString('latin1')

@@ -1,5 +1,5 @@
 /**
- * Sends an atomic commit (kv/transactions/execute-atomic.ts) to the group that owns all of its slots.
+ * Sends an atomic commit (state/keys/transactions/execute-atomic.ts) to the group that owns all of its slots.
  *
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
@@ -7,14 +7,20 @@
 import { isBucketSlot, slotOfShard } from '../../../base/buckets.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import type { AtomicCommand, DedupTag, KvCommand, ShardStep, WatchedKey } from '../../../kv/command.ts'
-import type { OutboxPart } from '../../../kv/outbox/outbox-command.ts'
-import { type ErrorReply, isError, type Reply } from '../../../kv/reply.ts'
-import { SESSION_OVERTAKEN } from '../../../kv/sessions/ordered-session.ts'
-import { CROSS_SLOT } from '../../../kv/slots/command-slots.ts'
-import { isOutOfScope } from '../../../kv/slots/out-of-scope.ts'
-import { type AtomicOutcome, outcomeOfReply } from '../../../kv/transactions/atomic-outcome.ts'
-import { failureOfReply } from '../../redis/failure-reply.ts'
+import type {
+  AtomicCommand,
+  DedupTag,
+  KvCommand,
+  ShardStep,
+  WatchedKey,
+} from '../../../state/keys/command.ts'
+import type { OutboxPart } from '../../../state/keys/outbox/outbox-command.ts'
+import { type ErrorReply, isError, type Reply } from '../../../state/keys/reply.ts'
+import { SESSION_OVERTAKEN } from '../../../state/keys/sessions/ordered-session.ts'
+import { CROSS_SLOT } from '../../../state/keys/slots/command-slots.ts'
+import { isOutOfScope } from '../../../state/keys/slots/out-of-scope.ts'
+import { type AtomicOutcome, outcomeOfReply } from '../../../state/keys/transactions/atomic-outcome.ts'
+import { failureOfReply } from '../../routing/failure-reply.ts'
 import type { ShardRouter } from '../shard-router.ts'
 
 export type AtomicRequest = {

@@ -1,5 +1,5 @@
 /**
- * Builds guarded writes (collections/shard/guarded-write.ts), and sends those that do not pass through a commit queue: the ones
+ * Builds guarded writes (state/tables/shard/guarded-write.ts), and sends those that do not pass through a commit queue: the ones
  * that only read or record a receipt, and the few that change a whole shard, such as a truncation.
  *
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
@@ -11,15 +11,15 @@ import {
   encodeRecordBatch,
   insertedRowsOf,
   type RecordBatch,
-} from '../../../collections/record-batch.ts'
-import { ShardStep } from '../../../collections/shard/execute-shard.ts'
+} from '../../../state/tables/record-batch.ts'
+import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
 import {
   type GuardedOutcome,
   parseGuardedOutcome,
   type WriteGuards,
-} from '../../../collections/shard/guarded-write.ts'
-import type { RequestTag } from '../../../collections/shard/request-receipts.ts'
-import { CHECKED_RECORDS_MAX } from '../../../collections/shard/written-keys.ts'
+} from '../../../state/tables/shard/guarded-write.ts'
+import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
+import { CHECKED_RECORDS_MAX } from '../../../state/tables/shard/written-keys.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import type { Receipt } from './frame.ts'
 

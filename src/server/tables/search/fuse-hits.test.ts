@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeColumn, makeField, valuesOf } from '../../../../test/support/collections/arbitrary-rows.ts'
-import type { Ranker } from '../../../collections/request/read-plans.ts'
-import { DataType, type Schema } from '../../../collections/schema.ts'
-import type { Hits } from '../view-messages.ts'
+import type { Ranker } from '../../../state/tables/request/read-plans.ts'
+import { DataType, type Schema } from '../../../state/tables/schema.ts'
+import type { Hits } from '../../views/view-messages.ts'
 import { fuse } from './fuse-hits.ts'
 
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })

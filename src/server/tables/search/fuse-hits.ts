@@ -3,16 +3,16 @@
  * or by scores and a decay curve.
  */
 import assert from 'node:assert/strict'
-import { type Column, hasValue, type Rows } from '../../../collections/column.ts'
-import { isLargerCloser, type Metric } from '../../../collections/distance/metric.ts'
-import { gatherRows } from '../../../collections/gather-rows.ts'
-import { joinRows } from '../../../collections/join-rows.ts'
-import type { DecayCurve, Ranker } from '../../../collections/request/read-plans.ts'
-import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { isSameKey } from '../../../collections/view/key-hash.ts'
-import { KeyIndex, NO_ROW } from '../../../collections/view/key-index.ts'
-import { compareKeysOf } from '../../../collections/view/key-order.ts'
-import type { Hits } from '../view-messages.ts'
+import { type Column, hasValue, type Rows } from '../../../state/tables/column.ts'
+import { isLargerCloser, type Metric } from '../../../state/tables/distance/metric.ts'
+import { gatherRows } from '../../../state/tables/gather-rows.ts'
+import { joinRows } from '../../../state/tables/join-rows.ts'
+import type { DecayCurve, Ranker } from '../../../state/tables/request/read-plans.ts'
+import { primaryKeyOf, type Schema } from '../../../state/tables/schema.ts'
+import { isSameKey } from '../../../state/tables/view/key-hash.ts'
+import { KeyIndex, NO_ROW } from '../../../state/tables/view/key-index.ts'
+import { compareKeysOf } from '../../../state/tables/view/key-order.ts'
+import type { Hits } from '../../views/view-messages.ts'
 import { combineScores } from './reorder-hits.ts'
 
 type Fused = { readonly row: number; readonly score: number }

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { makeColumn, makeField, valuesOf } from '../../../../test/support/collections/arbitrary-rows.ts'
-import { DataType } from '../../../collections/schema.ts'
-import { checkResultSize } from '../../../collections/view/result-size.ts'
+import { DataType } from '../../../state/tables/schema.ts'
+import { checkResultSize } from '../../../state/tables/view/result-size.ts'
 import { readOffsetPage } from './offset-pages.ts'
 
 const FIELD = makeField(100, 'id', DataType.int64)

@@ -6,10 +6,10 @@
  * gateway keeps no state, and repeats those searches instead. If the ranking is exact, the result is its plain slice.
  */
 import assert from 'node:assert/strict'
-import { RESULTS_MAX } from '../../../collections/request/read-plans.ts'
-import { isResultSizeError } from '../../../collections/view/result-size.ts'
-import { groupName } from '../../../collections/view/search/group-hits.ts'
-import type { Hits } from '../view-messages.ts'
+import { RESULTS_MAX } from '../../../state/tables/request/read-plans.ts'
+import { isResultSizeError } from '../../../state/tables/view/result-size.ts'
+import { groupName } from '../../../state/tables/view/search/group-hits.ts'
+import type { Hits } from '../../views/view-messages.ts'
 import { selectHits } from './reorder-hits.ts'
 import type { Batch } from './search-batches.ts'
 

@@ -1,7 +1,7 @@
 /** An application repeats a few searches in which only the query vector and the filter change, so each is prepared once. */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { SearchInputs, SearchRequest } from '../../../collections/request/read-plans.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { SearchInputs, SearchRequest } from '../../../state/tables/request/read-plans.ts'
 import type { Call } from '../service/call.ts'
 import { PlanCache } from '../statements/plan-cache.ts'
 import { type Found, type PreparedSearch, prepareSearch, runSearch } from './run-search.ts'

@@ -1,14 +1,14 @@
 /** Reorders the hits that the shards returned: by boosted scores, by fields, or by the scores of their groups. */
 import assert from 'node:assert/strict'
-import { hasBit } from '../../../collections/bitmap.ts'
-import type { Column } from '../../../collections/column.ts'
-import { evaluateFilter } from '../../../collections/filter/evaluate-filter.ts'
-import { randomShare } from '../../../collections/filter/random-sample.ts'
-import { gatherRows } from '../../../collections/gather-rows.ts'
-import type { Boost, Boosts, ScoreMode } from '../../../collections/request/read-plans.ts'
-import { type OrderKey, rowComparator } from '../../../collections/view/row-order.ts'
-import { groupName } from '../../../collections/view/search/group-hits.ts'
-import type { Hits } from '../view-messages.ts'
+import { hasBit } from '../../../state/tables/bitmap.ts'
+import type { Column } from '../../../state/tables/column.ts'
+import { evaluateFilter } from '../../../state/tables/filter/evaluate-filter.ts'
+import { randomShare } from '../../../state/tables/filter/random-sample.ts'
+import { gatherRows } from '../../../state/tables/gather-rows.ts'
+import type { Boost, Boosts, ScoreMode } from '../../../state/tables/request/read-plans.ts'
+import { type OrderKey, rowComparator } from '../../../state/tables/view/row-order.ts'
+import { groupName } from '../../../state/tables/view/search/group-hits.ts'
+import type { Hits } from '../../views/view-messages.ts'
 
 /** The fields that `boostHits` reads. */
 export function boostFields(boosts: Boosts | null): readonly number[] {

@@ -1,11 +1,12 @@
 /** Runs a search plan on a collection's shards, and ranks the hits. Searches from every protocol go through this module. */
 
 import assert from 'node:assert/strict'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { metricOf, metricsOf, searchKindOf } from '../../../collections/catalog/index-types.ts'
-import { type Column, hasValue } from '../../../collections/column.ts'
-import { isCloser, isLargerCloser, type Metric } from '../../../collections/distance/metric.ts'
-import { gatherColumn } from '../../../collections/gather-rows.ts'
+import type { ResultOptions } from '../../../milvus/search-results.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { metricOf, metricsOf, searchKindOf } from '../../../state/tables/catalog/index-types.ts'
+import { type Column, hasValue } from '../../../state/tables/column.ts'
+import { isCloser, isLargerCloser, type Metric } from '../../../state/tables/distance/metric.ts'
+import { gatherColumn } from '../../../state/tables/gather-rows.ts'
 import type {
   HybridSearchRequest,
   Ranker,
@@ -13,11 +14,11 @@ import type {
   SearchPlan,
   SearchRequest,
   VectorSearch,
-} from '../../../collections/request/read-plans.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { primaryKeyOf } from '../../../collections/schema.ts'
-import { NO_ROW } from '../../../collections/view/key-index.ts'
-import type { ResultOptions } from '../../../milvus/search-results.ts'
+} from '../../../state/tables/request/read-plans.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { primaryKeyOf } from '../../../state/tables/schema.ts'
+import { NO_ROW } from '../../../state/tables/view/key-index.ts'
+import type { Hits, RowChoice, ViewRequest } from '../../views/view-messages.ts'
 import type { Call } from '../service/call.ts'
 import {
   askForHits,
@@ -28,7 +29,6 @@ import {
   refuseOwnPartitions,
   requireLoaded,
 } from '../service/read-rows.ts'
-import type { Hits, RowChoice, ViewRequest } from '../view-messages.ts'
 import { fuse, isLargerFused } from './fuse-hits.ts'
 import { readOffsetPage } from './offset-pages.ts'
 import { boostFields, boostHits, orderHits, rankGroups, skipHits, sortByScore } from './reorder-hits.ts'

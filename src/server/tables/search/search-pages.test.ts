@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { makeColumn, makeField, valuesOf } from '../../../../test/support/collections/arbitrary-rows.ts'
-import { isLargerCloser, type Metric } from '../../../collections/distance/metric.ts'
-import type { VectorSearch } from '../../../collections/request/read-plans.ts'
-import { DataType } from '../../../collections/schema.ts'
-import type { Hits } from '../view-messages.ts'
+import { isLargerCloser, type Metric } from '../../../state/tables/distance/metric.ts'
+import type { VectorSearch } from '../../../state/tables/request/read-plans.ts'
+import { DataType } from '../../../state/tables/schema.ts'
+import type { Hits } from '../../views/view-messages.ts'
 import { nextPage } from './search-pages.ts'
 
 const KEY = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
@@ -64,7 +64,7 @@ function searchOf(batchSize: number, lastBound: number | null): VectorSearch {
   } as unknown as VectorSearch
 }
 
-/** Models a collection's exact search, with the bounds of collections/distance/metric.ts. */
+/** Models a collection's exact search, with the bounds of state/tables/distance/metric.ts. */
 function exactHits(
   scores: readonly number[],
   metric: Metric,

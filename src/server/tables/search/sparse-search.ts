@@ -1,12 +1,12 @@
 /** The gateway's part of sparse vector and BM25 searches: the request for the shards, and collection-wide statistics. */
 
 import assert from 'node:assert/strict'
-import { bm25ParametersOf } from '../../../collections/catalog/bm25-parameters.ts'
-import { type Collection, fieldWithId } from '../../../collections/catalog/collections.ts'
-import type { Column } from '../../../collections/column.ts'
-import { type Field } from '../../../collections/schema.ts'
-import { mergeStatistics } from '../../../collections/text/bm25.ts'
-import type { ViewReply, ViewRequest } from '../view-messages.ts'
+import { bm25ParametersOf } from '../../../state/tables/catalog/bm25-parameters.ts'
+import { type Collection, fieldWithId } from '../../../state/tables/catalog/collections.ts'
+import type { Column } from '../../../state/tables/column.ts'
+import { type Field } from '../../../state/tables/schema.ts'
+import { mergeStatistics } from '../../../state/tables/text/bm25.ts'
+import type { ViewReply, ViewRequest } from '../../views/view-messages.ts'
 
 type Search = Extract<ViewRequest, { readonly kind: 'search' }>
 

@@ -4,9 +4,9 @@
  * for just those.
  */
 import { Buffer } from 'node:buffer'
-import { type Column, hasValue, type Rows } from '../../../collections/column.ts'
-import type { Field, ScalarValue } from '../../../collections/schema.ts'
-import type { RowChoice, ViewRequest } from '../view-messages.ts'
+import { type Column, hasValue, type Rows } from '../../../state/tables/column.ts'
+import type { Field, ScalarValue } from '../../../state/tables/schema.ts'
+import type { RowChoice, ViewRequest } from '../../views/view-messages.ts'
 
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
 

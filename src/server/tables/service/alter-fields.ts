@@ -4,18 +4,18 @@
  * Failure model: an interrupted `requireField` leaves a field that refuses new nulls. Calling it again validates or relaxes the field.
  */
 
+import { randomHex } from '../../../env/random.ts'
 import {
   type Collection,
   collectionWithId,
   fieldWithId,
   type SchemaChange,
-} from '../../../collections/catalog/collections.ts'
-import { tableOf } from '../../../collections/executor/table.ts'
-import { everyRow } from '../../../collections/executor/unique-rows.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { acceptsNull, type Field } from '../../../collections/schema.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import { randomHex } from '../../../env/random.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { tableOf } from '../../../state/tables/executor/table.ts'
+import { everyRow } from '../../../state/tables/executor/unique-rows.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { acceptsNull, type Field } from '../../../state/tables/schema.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import { requestShardErasure } from '../compaction/merge-record.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { attemptOn } from '../statements/shard-attempt.ts'

@@ -2,7 +2,7 @@
  * Writes the administrative calls of the collection service to the audit log. Permission denials and changes to users are logged
  * where they occur.
  */
-import { PermissionDenied } from '../../../collections/request/request-error.ts'
+import { PermissionDenied } from '../../../state/tables/request/request-error.ts'
 import type { Call } from './call.ts'
 
 export const AUDITED_METHODS: ReadonlySet<string> = new Set([

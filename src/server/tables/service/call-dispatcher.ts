@@ -6,7 +6,6 @@
  * the caller's signal.
  */
 
-import type { Access, Origin, Principal } from '../../../auth/access.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import {
   holdValues,
@@ -15,14 +14,15 @@ import {
   type MemoryLeases,
   UNLIMITED_LEASES,
 } from '../../../base/memory-lease.ts'
+import type { Access, Origin, Principal } from '../../../state/auth/access.ts'
 import {
   type Collection,
   collectionNamed,
   DEFAULT_DATABASE,
-} from '../../../collections/catalog/collections.ts'
-import { type FailureKind, RequestError } from '../../../collections/request/request-error.ts'
-import type { Activity } from '../../activity/activity.ts'
-import { TRACKED_METHODS, type TrackedCall } from '../../activity/tracked-call.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { type FailureKind, RequestError } from '../../../state/tables/request/request-error.ts'
+import type { Activity } from '../activity/activity.ts'
+import { TRACKED_METHODS, type TrackedCall } from '../activity/tracked-call.ts'
 import { commitFrame } from '../commits/commit-frame.ts'
 import type { CommitRequest } from '../commits/commit-request.ts'
 import type { FrameResult } from '../commits/member-results.ts'

@@ -1,8 +1,13 @@
 /** The context of one call to the collection service: its caller, and the parts of the node that it may use. */
 
-import type { Access, Origin, Principal } from '../../../auth/access.ts'
 import type { CancelSignal } from '../../../base/cancellation.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Latches } from '../../../env/latches.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
+import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
+import type { Access, Origin, Principal } from '../../../state/auth/access.ts'
 import {
   type Collection,
   type Collections,
@@ -12,18 +17,13 @@ import {
   databaseNamed,
   type Partition,
   partitionNamed,
-} from '../../../collections/catalog/collections.ts'
-import { databaseNotFound, partitionNotFound, tableNotFound } from '../../../collections/request/messages.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import type { Clock } from '../../../env/clock.ts'
-import type { Latches } from '../../../env/latches.ts'
-import type { Logger } from '../../../env/logger.ts'
-import type { Random } from '../../../env/random.ts'
-import { type Rights, rightsOf } from '../../../milvus/rbac/rights.ts'
-import type { TrackedCall } from '../../activity/tracked-call.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { databaseNotFound, partitionNotFound, tableNotFound } from '../../../state/tables/request/messages.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
 import type { CrossSlotCalls } from '../../control/cross-slot-calls.ts'
+import type { CollectionViews } from '../../views/collection-views.ts'
+import type { TrackedCall } from '../activity/tracked-call.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
-import type { CollectionViews } from '../collection-views.ts'
 import type { ShardFeeds } from '../feeds/shard-feeds.ts'
 import type { OutboxRelay } from '../outbox/outbox-relay.ts'
 import type { CommitQueues } from '../queue/commit-queues.ts'

@@ -1,8 +1,9 @@
 /** Creates and lists collections, and adds fields to them. */
 
 import { BUCKET_COUNT, FIRST_BUCKET_SLOT } from '../../../base/buckets.ts'
-import type { Creation } from '../../../collections/catalog/change.ts'
-import { PARTITIONS_MAX } from '../../../collections/catalog/change-partitions.ts'
+import { randomHex } from '../../../env/random.ts'
+import type { Creation } from '../../../state/tables/catalog/change.ts'
+import { PARTITIONS_MAX } from '../../../state/tables/catalog/change-partitions.ts'
 import {
   type Collection,
   type Collections,
@@ -10,16 +11,15 @@ import {
   type Properties,
   type SchemaHistory,
   SHARDS_MAX,
-} from '../../../collections/catalog/collections.ts'
-import { HASH_TAG_PROPERTY, isHashTag, placementOf } from '../../../collections/catalog/hash-tag.ts'
-import { checkExpiryField } from '../../../collections/request/property-values.ts'
-import { ConsistencyLevel } from '../../../collections/request/read-plans.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { checkName } from '../../../collections/request/schema-rules.ts'
-import { ANALYZER_REVISION_MAX, FIELDS_MAX, type Field, type Schema } from '../../../collections/schema.ts'
-import { shardKeyOf } from '../../../collections/sharding.ts'
-import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
-import { randomHex } from '../../../env/random.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { HASH_TAG_PROPERTY, isHashTag, placementOf } from '../../../state/tables/catalog/hash-tag.ts'
+import { checkExpiryField } from '../../../state/tables/request/property-values.ts'
+import { ConsistencyLevel } from '../../../state/tables/request/read-plans.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { checkName } from '../../../state/tables/request/schema-rules.ts'
+import { ANALYZER_REVISION_MAX, FIELDS_MAX, type Field, type Schema } from '../../../state/tables/schema.ts'
+import { shardKeyOf } from '../../../state/tables/sharding.ts'
+import { fromMilvusField } from '../../../state/tables/values/bytes-fields.ts'
 import { checkAutoIdMin } from '../statements/auto-ids.ts'
 import { type Call, callerRights, databaseOf, nameOf, type OfCollection, requireDatabase } from './call.ts'
 

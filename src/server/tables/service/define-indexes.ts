@@ -5,10 +5,10 @@ import {
   fieldWithId,
   type Index,
   type Properties,
-} from '../../../collections/catalog/collections.ts'
-import { metricOf } from '../../../collections/catalog/index-types.ts'
-import { isSamePath, jsonPathOf, pathWithin } from '../../../collections/catalog/json-index-path.ts'
-import { DataType, type Field, isVector } from '../../../collections/schema.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { metricOf } from '../../../state/tables/catalog/index-types.ts'
+import { isSamePath, jsonPathOf, pathWithin } from '../../../state/tables/catalog/json-index-path.ts'
+import { DataType, type Field, isVector } from '../../../state/tables/schema.ts'
 import { type Call, nameOf, type OfCollection } from './call.ts'
 
 /** An empty `name` selects the default name. */

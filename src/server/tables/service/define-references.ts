@@ -5,9 +5,10 @@
  * Failure model: an interrupted call leaves a reference that new writes obey. Calling again validates it or removes it.
  */
 
-import { headerOf } from '../../../collections/catalog/catalog-records.ts'
-import { type Outcome, put } from '../../../collections/catalog/change.ts'
-import { changeCollections } from '../../../collections/catalog/change-collections.ts'
+import { sleep } from '../../../env/clock.ts'
+import { headerOf } from '../../../state/tables/catalog/catalog-records.ts'
+import { type Outcome, put } from '../../../state/tables/catalog/change.ts'
+import { changeCollections } from '../../../state/tables/catalog/change-collections.ts'
 import {
   type Collection,
   type Collections,
@@ -15,7 +16,7 @@ import {
   collectionWithId,
   type Reference,
   type UniqueRule,
-} from '../../../collections/catalog/collections.ts'
+} from '../../../state/tables/catalog/collections.ts'
 import {
   type AddReference,
   bindingsOf,
@@ -23,21 +24,20 @@ import {
   findReference,
   isReadyAsParent,
   referencesFrom,
-} from '../../../collections/catalog/references.ts'
-import { Draft } from '../../../collections/executor/draft.ts'
-import { missingParent, withoutParentIn } from '../../../collections/executor/reference-keeper.ts'
-import { asRejection, type Rejection } from '../../../collections/executor/rejection.ts'
-import { childrenOf, inBatches, type Link, linksOf } from '../../../collections/executor/related-rows.ts'
-import { versionsOf } from '../../../collections/executor/row-version.ts'
-import { tableOf } from '../../../collections/executor/table.ts'
-import { everyRow } from '../../../collections/executor/unique-rows.ts'
-import { encodeRecordBatch } from '../../../collections/record-batch.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import type { Key } from '../../../collections/values/cells.ts'
-import { toBlock } from '../../../collections/values/row-block.ts'
-import { sleep } from '../../../env/clock.ts'
+} from '../../../state/tables/catalog/references.ts'
+import { Draft } from '../../../state/tables/executor/draft.ts'
+import { missingParent, withoutParentIn } from '../../../state/tables/executor/reference-keeper.ts'
+import { asRejection, type Rejection } from '../../../state/tables/executor/rejection.ts'
+import { childrenOf, inBatches, type Link, linksOf } from '../../../state/tables/executor/related-rows.ts'
+import { versionsOf } from '../../../state/tables/executor/row-version.ts'
+import { tableOf } from '../../../state/tables/executor/table.ts'
+import { everyRow } from '../../../state/tables/executor/unique-rows.ts'
+import { encodeRecordBatch } from '../../../state/tables/record-batch.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import type { Key } from '../../../state/tables/values/cells.ts'
+import { toBlock } from '../../../state/tables/values/row-block.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { attemptOn } from '../statements/shard-attempt.ts'

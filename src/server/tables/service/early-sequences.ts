@@ -4,8 +4,8 @@
  *
  * Failure model: a failed request fails the read that uses its result. A discarded request has no effect.
  */
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import type { ShardReader } from '../shard-reader.ts'
 
 /** Each call has its own instance. */

@@ -1,6 +1,6 @@
 /** Runs a query or search, and reports how its shards found their rows. */
 import assert from 'node:assert/strict'
-import { mergePlans, type ReadPlan } from '../../../collections/view/read-plan.ts'
+import { mergePlans, type ReadPlan } from '../../../state/tables/view/read-plan.ts'
 import type { Call } from './call.ts'
 
 export async function explainRead(call: Call, read: (call: Call) => Promise<unknown>): Promise<ReadPlan> {

@@ -3,9 +3,9 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import type { CancelSignal } from '../../../base/cancellation.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
+import type { ExecutorRequest, ViewReply, ViewRequest } from '../../views/view-messages.ts'
 import { readLeased } from '../leased-reads.ts'
 import type { ProgramTarget } from '../shard-reader.ts'
-import type { ExecutorRequest, ViewReply, ViewRequest } from '../view-messages.ts'
 import type { Call, PortContext } from './call.ts'
 
 type Reader = Call['reader']

@@ -4,7 +4,7 @@
  * call needs no privilege to load.
  */
 
-import { collectionNamed } from '../../../collections/catalog/collections.ts'
+import { collectionNamed } from '../../../state/tables/catalog/collections.ts'
 import { type Call, databaseOf, newestVersion, type OfCollection } from './call.ts'
 
 /** `holdfast export` reads through the Milvus port, and asks for the load with this header. */

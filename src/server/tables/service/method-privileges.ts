@@ -1,15 +1,16 @@
 /** The privilege that each method requires. A method without an entry is refused to all but administrators, and fails a test. */
-import type { Principal } from '../../../auth/access.ts'
-import { PUBLIC_ROLE } from '../../../auth/model.ts'
+
+import { type Entity, type GrantEntity, nameIn } from '../../../milvus/rbac/grant-codec.ts'
+import { ANY, type Privilege } from '../../../milvus/rbac/privileges.ts'
+import type { QualifiedName, Rights } from '../../../milvus/rbac/rights.ts'
+import type { Principal } from '../../../state/auth/access.ts'
+import { PUBLIC_ROLE } from '../../../state/auth/model.ts'
 import {
   type Collections,
   collectionNamed,
   collectionWithId,
-} from '../../../collections/catalog/collections.ts'
-import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../../collections/catalog/row-life.ts'
-import { type Entity, type GrantEntity, nameIn } from '../../../milvus/rbac/grant-codec.ts'
-import { ANY, type Privilege } from '../../../milvus/rbac/privileges.ts'
-import type { QualifiedName, Rights } from '../../../milvus/rbac/rights.ts'
+} from '../../../state/tables/catalog/collections.ts'
+import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../../state/tables/catalog/row-life.ts'
 
 export type Subject = {
   readonly principal: Principal

@@ -1,11 +1,11 @@
 /** Runs a query or a count on the shards of a collection. */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Rows } from '../../../collections/column.ts'
-import { SEED_TEMPLATE } from '../../../collections/filter/syntax/parse-syntax.ts'
-import { sliceRows } from '../../../collections/gather-rows.ts'
-import type { Filter, QueryRequest } from '../../../collections/request/read-plans.ts'
 import type { Random } from '../../../env/random.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { Rows } from '../../../state/tables/column.ts'
+import { SEED_TEMPLATE } from '../../../state/tables/filter/syntax/parse-syntax.ts'
+import { sliceRows } from '../../../state/tables/gather-rows.ts'
+import type { Filter, QueryRequest } from '../../../state/tables/request/read-plans.ts'
 import { isLoadShortage } from '../feeds/load-budget.ts'
 import { type Call } from './call.ts'
 import { askForRows, choiceOf, isStrongRead, refuseOwnPartitions, requireLoaded } from './read-rows.ts'

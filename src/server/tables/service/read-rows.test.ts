@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
-import type { CollectionsChange } from '../../../collections/catalog/change.ts'
-import { changeCollections } from '../../../collections/catalog/change-collections.ts'
-import { type Collection, NO_COLLECTIONS } from '../../../collections/catalog/collections.ts'
-import { DataType } from '../../../collections/schema.ts'
+import type { CollectionsChange } from '../../../state/tables/catalog/change.ts'
+import { changeCollections } from '../../../state/tables/catalog/change-collections.ts'
+import { type Collection, NO_COLLECTIONS } from '../../../state/tables/catalog/collections.ts'
+import { DataType } from '../../../state/tables/schema.ts'
 import { partitionIdsOf } from './read-rows.ts'
 
 const rows = { database: 'default', collection: 'rows' } as const

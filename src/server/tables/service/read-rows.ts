@@ -2,19 +2,19 @@
 
 import assert from 'node:assert/strict'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import { type Collection, collectionNamed, partitionNamed } from '../../../collections/catalog/collections.ts'
-import type { Column, Rows } from '../../../collections/column.ts'
-import { tableNotLoaded } from '../../../collections/request/messages.ts'
-import { ConsistencyLevel, type Filter } from '../../../collections/request/read-plans.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { type Field, primaryKeyOf } from '../../../collections/schema.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
-import { shardKeyOf } from '../../../collections/sharding.ts'
-import { indexOfKeys } from '../../../collections/view/key-index.ts'
-import { mergeHits, mergeRows } from '../merge-replies.ts'
-import { withStatistics } from '../search/sparse-search.ts'
-import { withinGroups } from '../search/within-groups.ts'
-import { routeValues, shardsToRead } from '../statements/shard-routing.ts'
+import {
+  type Collection,
+  collectionNamed,
+  partitionNamed,
+} from '../../../state/tables/catalog/collections.ts'
+import type { Column, Rows } from '../../../state/tables/column.ts'
+import { tableNotLoaded } from '../../../state/tables/request/messages.ts'
+import { ConsistencyLevel, type Filter } from '../../../state/tables/request/read-plans.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { type Field, primaryKeyOf } from '../../../state/tables/schema.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { shardKeyOf } from '../../../state/tables/sharding.ts'
+import { indexOfKeys } from '../../../state/tables/view/key-index.ts'
 import {
   type Hits,
   PARTITION_FIELD,
@@ -22,7 +22,11 @@ import {
   SCHEMA_CHANGED,
   type ViewReply,
   type ViewRequest,
-} from '../view-messages.ts'
+} from '../../views/view-messages.ts'
+import { mergeHits, mergeRows } from '../merge-replies.ts'
+import { withStatistics } from '../search/sparse-search.ts'
+import { withinGroups } from '../search/within-groups.ts'
+import { routeValues, shardsToRead } from '../statements/shard-routing.ts'
 import { type Call, databaseOf, findCollection, type OfCollection, partitionOf, readSignal } from './call.ts'
 
 /** No shard has this ID. */

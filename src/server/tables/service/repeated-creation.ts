@@ -1,11 +1,11 @@
 /** As in Milvus, creating a collection again with the same definition succeeds and changes nothing. */
 import { isDeepStrictEqual } from 'node:util'
 import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
-import type { CollectionsChange } from '../../../collections/catalog/change.ts'
-import { type Collection, collectionNamed } from '../../../collections/catalog/collections.ts'
-import { withoutCompoundIndexes } from '../../../collections/catalog/compound-indexes.ts'
-import { tableDiffers } from '../../../collections/request/messages.ts'
-import type { Field } from '../../../collections/schema.ts'
+import type { CollectionsChange } from '../../../state/tables/catalog/change.ts'
+import { type Collection, collectionNamed } from '../../../state/tables/catalog/collections.ts'
+import { withoutCompoundIndexes } from '../../../state/tables/catalog/compound-indexes.ts'
+import { tableDiffers } from '../../../state/tables/request/messages.ts'
+import type { Field } from '../../../state/tables/schema.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
 import type { Call } from './call.ts'
 

@@ -1,10 +1,10 @@
 /** Row counts. A strong count is exact whether or not the collection is loaded. */
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { parseHeadReply, ShardStep } from '../../../collections/shard/execute-shard.ts'
-import { shardId } from '../../../collections/shard/shard-records.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { parseHeadReply, ShardStep } from '../../../state/tables/shard/execute-shard.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import type { RowChoice, ViewRequest } from '../../views/view-messages.ts'
 import { shardsToRead } from '../statements/shard-routing.ts'
-import type { RowChoice, ViewRequest } from '../view-messages.ts'
 import { type Call, readSignal } from './call.ts'
 import { sequenceToReach } from './read-rows.ts'
 

@@ -1,6 +1,6 @@
 /** The snapshot operations that a call can reach. The backup layer implements them (snapshot-api.ts). */
-import type { QualifiedName } from '../../../collections/snapshot/snapshot-state.ts'
-import type { RestoreInfo, SnapshotDetails, SnapshotInfo } from '../snapshots/snapshot-info.ts'
+import type { QualifiedName } from '../../../state/tables/snapshot/snapshot-state.ts'
+import type { RestoreInfo, SnapshotDetails, SnapshotInfo } from './snapshot-info.ts'
 
 export type CollectionRef = QualifiedName & {
   /** Milvus semantics: a new collection does not see the snapshots of a dropped one that had its name. */

@@ -4,22 +4,22 @@
  * those ranges, and guards the write against a key that a client chooses meanwhile.
  */
 
-import type { Collection, Properties } from '../../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import { AUTO_ID_MIN_LIMIT, AUTO_ID_MIN_PROPERTY, floorOf } from '../../../collections/catalog/key-floor.ts'
-import type { OperationOf } from '../../../collections/executor/program.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { DataType, primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { ShardStep } from '../../../collections/shard/execute-shard.ts'
+import type { Collection, Properties } from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import { AUTO_ID_MIN_LIMIT, AUTO_ID_MIN_PROPERTY, floorOf } from '../../../state/tables/catalog/key-floor.ts'
+import type { OperationOf } from '../../../state/tables/executor/program.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { DataType, primaryKeyOf, type Schema } from '../../../state/tables/schema.ts'
+import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
 import {
   coverRanges,
   findOverlap,
   type KeyRange,
   parseRanges,
-} from '../../../collections/shard/given-keys.ts'
-import { idFieldOf } from '../../../collections/sharding.ts'
-import type { Key } from '../../../collections/values/cells.ts'
-import { keysInBlock, type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
+} from '../../../state/tables/shard/given-keys.ts'
+import { idFieldOf } from '../../../state/tables/sharding.ts'
+import type { Key } from '../../../state/tables/values/cells.ts'
+import { keysInBlock, type RowBlock, toBlock } from '../../../state/tables/values/row-block.ts'
 import { type Call, newestVersion } from '../service/call.ts'
 import { constrain } from '../service/define-constraints.ts'
 import { requireLoaded } from '../service/read-rows.ts'

@@ -5,19 +5,24 @@
  */
 
 import assert from 'node:assert/strict'
-import type { Rows } from '../../../collections/column.ts'
-import { keptFields } from '../../../collections/executor/kept-values.ts'
-import type { RowFilter, RowOperation, RowQuery, RowStore } from '../../../collections/executor/program.ts'
-import { RowVersion } from '../../../collections/executor/row-version.ts'
-import type { Table } from '../../../collections/executor/table.ts'
-import type { Field } from '../../../collections/schema.ts'
-import type { Task } from '../../../collections/task.ts'
-import { type Key, toColumn } from '../../../collections/values/cells.ts'
-import { type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
 import { sleep } from '../../../env/clock.ts'
+import type { Rows } from '../../../state/tables/column.ts'
+import { keptFields } from '../../../state/tables/executor/kept-values.ts'
+import type { RowFilter, RowOperation, RowQuery, RowStore } from '../../../state/tables/executor/program.ts'
+import { RowVersion } from '../../../state/tables/executor/row-version.ts'
+import type { Table } from '../../../state/tables/executor/table.ts'
+import type { Field } from '../../../state/tables/schema.ts'
+import type { Task } from '../../../state/tables/task.ts'
+import { type Key, toColumn } from '../../../state/tables/values/cells.ts'
+import { type RowBlock, toBlock } from '../../../state/tables/values/row-block.ts'
+import {
+  PARTITION_FIELD,
+  type RowChoice,
+  type ViewReply,
+  type ViewRequest,
+} from '../../views/view-messages.ts'
 import { readSignal } from '../service/call.ts'
 import { refusalError, requireFields, stampSchema } from '../service/read-rows.ts'
-import { PARTITION_FIELD, type RowChoice, type ViewReply, type ViewRequest } from '../view-messages.ts'
 import { holdWrite } from './leased-writes.ts'
 import type { ReadContext, ShardAttempt } from './shard-attempt.ts'
 import { parsed } from './shard-routing.ts'

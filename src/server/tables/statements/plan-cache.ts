@@ -3,7 +3,7 @@
  * change to the collection replaces its object, so no entry is ever stale. A plan carries no authorization.
  */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
 
 const PLANS_PER_COLLECTION_MAX = 256
 /** The cache is emptied after this many insertions, which bounds its memory for any number of collections. */

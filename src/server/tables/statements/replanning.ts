@@ -4,9 +4,9 @@
  * (docs/internals/design/collections/schema-changes.md).
  */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { type Field, fieldNamed, namesOf } from '../../../collections/schema.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { type Field, fieldNamed, namesOf } from '../../../state/tables/schema.ts'
 import type { RequestContent } from '../commits/request-tags.ts'
 import type { Call } from '../service/call.ts'
 import type { Planner, RowPlan } from './row-plan.ts'

@@ -4,11 +4,11 @@
  * each shard and attempt.
  */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Compared, Effect, RowOperation } from '../../../collections/executor/program.ts'
-import { type RowBlock, toBlock, toRows } from '../../../collections/values/row-block.ts'
-import type { AggregateGroup } from '../../../collections/view/group-table.ts'
-import type { OrderKey } from '../../../collections/view/row-order.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { Compared, Effect, RowOperation } from '../../../state/tables/executor/program.ts'
+import { type RowBlock, toBlock, toRows } from '../../../state/tables/values/row-block.ts'
+import type { AggregateGroup } from '../../../state/tables/view/group-table.ts'
+import type { OrderKey } from '../../../state/tables/view/row-order.ts'
 import type { RequestContent } from '../commits/request-tags.ts'
 import { mergeRows } from '../merge-replies.ts'
 import type { Call } from '../service/call.ts'

@@ -6,26 +6,26 @@
  * node. It then fetches each read from some replica (gateway-store.ts).
  */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { collectionWithId } from '../../../collections/catalog/collections.ts'
-import { isSameSet, keyFieldsOf } from '../../../collections/catalog/references.ts'
-import { assigns } from '../../../collections/executor/assignments.ts'
-import { executeProgram } from '../../../collections/executor/execute.ts'
+import { clockOffsetOf } from '../../../env/clock.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { collectionWithId } from '../../../state/tables/catalog/collections.ts'
+import { isSameSet, keyFieldsOf } from '../../../state/tables/catalog/references.ts'
+import { assigns } from '../../../state/tables/executor/assignments.ts'
+import { executeProgram } from '../../../state/tables/executor/execute.ts'
 import {
   type Execution,
   type Program,
   type RowOperation,
   readsRows,
-} from '../../../collections/executor/program.ts'
-import type { Table } from '../../../collections/executor/table.ts'
-import { EncodedRows } from '../../../collections/rows-codec.ts'
-import { coverRanges } from '../../../collections/shard/given-keys.ts'
-import { type Cell, valuesBytes } from '../../../collections/values/cells.ts'
-import { blockBytes, type RowBlock, toBlock } from '../../../collections/values/row-block.ts'
-import { clockOffsetOf } from '../../../env/clock.ts'
+} from '../../../state/tables/executor/program.ts'
+import type { Table } from '../../../state/tables/executor/table.ts'
+import { EncodedRows } from '../../../state/tables/rows-codec.ts'
+import { coverRanges } from '../../../state/tables/shard/given-keys.ts'
+import { type Cell, valuesBytes } from '../../../state/tables/values/cells.ts'
+import { blockBytes, type RowBlock, toBlock } from '../../../state/tables/values/row-block.ts'
+import type { ProgramRequest, ViewReply } from '../../views/view-messages.ts'
 import { type FrameShard, planRevisionOf } from '../queue/frame.ts'
 import { type Call, readSignal } from '../service/call.ts'
-import type { ProgramRequest, ViewReply } from '../view-messages.ts'
 import { GatewayStore, runOnGateway } from './gateway-store.ts'
 import type { RowPlan } from './row-plan.ts'
 import { attemptOn, type ShardAttempt } from './shard-attempt.ts'

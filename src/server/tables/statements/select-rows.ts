@@ -4,17 +4,17 @@
  * of selection.
  */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { RowFilter, RowSelection } from '../../../collections/executor/program.ts'
-import { keysNamedBy } from '../../../collections/filter/named-keys.ts'
-import type { FilterTemplates } from '../../../collections/filter/parse-filter.ts'
-import { timeZoneOf } from '../../../collections/request/property-values.ts'
-import { type Filter, withTimeZone } from '../../../collections/request/read-plans.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import type { ScalarValue } from '../../../collections/schema.ts'
-import { shardKeyOf } from '../../../collections/sharding.ts'
-import { ascendingKeys, type Key } from '../../../collections/values/cells.ts'
-import { narrow } from '../../../collections/values/exact-json.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { RowFilter, RowSelection } from '../../../state/tables/executor/program.ts'
+import { keysNamedBy } from '../../../state/tables/filter/named-keys.ts'
+import type { FilterTemplates } from '../../../state/tables/filter/parse-filter.ts'
+import { timeZoneOf } from '../../../state/tables/request/property-values.ts'
+import { type Filter, withTimeZone } from '../../../state/tables/request/read-plans.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import type { ScalarValue } from '../../../state/tables/schema.ts'
+import { shardKeyOf } from '../../../state/tables/sharding.ts'
+import { ascendingKeys, type Key } from '../../../state/tables/values/cells.ts'
+import { narrow } from '../../../state/tables/values/exact-json.ts'
 import { choiceOf, partitionIdsOf, requireLoaded } from '../service/read-rows.ts'
 import type { PlannedShard } from './shard-attempt.ts'
 import {

@@ -1,14 +1,19 @@
 /** Chooses the shards for rows, keys and filters. Routing only omits shards that can have no match; the filter selects the rows. */
 
 import { Buffer } from 'node:buffer'
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import { tableOf } from '../../../collections/executor/table.ts'
-import { FilterError } from '../../../collections/filter/filter-error.ts'
-import { shardValuesNamedBy } from '../../../collections/filter/named-keys.ts'
-import type { FilterTemplates } from '../../../collections/filter/parse-filter.ts'
-import type { Filter } from '../../../collections/request/read-plans.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { type Field, primaryKeyOf, type Schema, SHORT_STRING_BYTES_MAX } from '../../../collections/schema.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import { tableOf } from '../../../state/tables/executor/table.ts'
+import { FilterError } from '../../../state/tables/filter/filter-error.ts'
+import { shardValuesNamedBy } from '../../../state/tables/filter/named-keys.ts'
+import type { FilterTemplates } from '../../../state/tables/filter/parse-filter.ts'
+import type { Filter } from '../../../state/tables/request/read-plans.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import {
+  type Field,
+  primaryKeyOf,
+  type Schema,
+  SHORT_STRING_BYTES_MAX,
+} from '../../../state/tables/schema.ts'
 import {
   bucketOf,
   compositeKey,
@@ -17,10 +22,10 @@ import {
   type ShardValues,
   shardKeyOf,
   valuesOfKeys,
-} from '../../../collections/sharding.ts'
-import { spreadRows } from '../../../collections/spread.ts'
-import { invalidField } from '../../../collections/values/assemble-rows.ts'
-import { cellsIn, type Key, toColumn } from '../../../collections/values/cells.ts'
+} from '../../../state/tables/sharding.ts'
+import { spreadRows } from '../../../state/tables/spread.ts'
+import { invalidField } from '../../../state/tables/values/assemble-rows.ts'
+import { cellsIn, type Key, toColumn } from '../../../state/tables/values/cells.ts'
 import {
   EMPTY_BLOCK,
   gatherBlock,
@@ -29,8 +34,8 @@ import {
   type RowBlock,
   valuesIn,
   withValues,
-} from '../../../collections/values/row-block.ts'
-import type { RowChoice, ViewRequest } from '../view-messages.ts'
+} from '../../../state/tables/values/row-block.ts'
+import type { RowChoice, ViewRequest } from '../../views/view-messages.ts'
 
 /**
  * The shards of a statement, in ascending order, and the values of the shard key that it names. `shardValues` is null

@@ -1,12 +1,12 @@
 /** Plans an upsert by a unique constraint or by the key. It validates and routes the rows, and generates their IDs, as an insert does. */
 
 import assert from 'node:assert/strict'
-import type { Collection, UniqueRule } from '../../../collections/catalog/collections.ts'
-import { constraintsOf, identifyingRule } from '../../../collections/catalog/constraints.ts'
-import type { Assignment } from '../../../collections/executor/program.ts'
-import { type RowVersion, versionsOf } from '../../../collections/executor/row-version.ts'
-import { idsOfFields } from '../../../collections/executor/table.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
+import type { Collection, UniqueRule } from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf, identifyingRule } from '../../../state/tables/catalog/constraints.ts'
+import type { Assignment } from '../../../state/tables/executor/program.ts'
+import { type RowVersion, versionsOf } from '../../../state/tables/executor/row-version.ts'
+import { idsOfFields } from '../../../state/tables/executor/table.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
 import {
   dynamicFieldOf,
   type Field,
@@ -14,9 +14,9 @@ import {
   hasMicroseconds,
   primaryKeyOf,
   type Schema,
-} from '../../../collections/schema.ts'
-import { declaredSchema, idFieldOf, isKeyField } from '../../../collections/sharding.ts'
-import type { RowBlock } from '../../../collections/values/row-block.ts'
+} from '../../../state/tables/schema.ts'
+import { declaredSchema, idFieldOf, isKeyField } from '../../../state/tables/sharding.ts'
+import type { RowBlock } from '../../../state/tables/values/row-block.ts'
 import type { Planner } from './row-plan.ts'
 import { routeRows } from './shard-routing.ts'
 import { inRequestOrder } from './upsert-declared.ts'

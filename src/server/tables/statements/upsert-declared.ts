@@ -3,13 +3,13 @@
  * lists them, and this plan replaces only those. It reads the stored rows only if the collection has other fields.
  */
 
-import type { Collection } from '../../../collections/catalog/collections.ts'
-import type { Effect } from '../../../collections/executor/program.ts'
-import { gatherRows } from '../../../collections/gather-rows.ts'
-import { joinRows } from '../../../collections/join-rows.ts'
-import { type Field, fieldNamed, storedSchema } from '../../../collections/schema.ts'
-import { declaredSchema, isKeyField } from '../../../collections/sharding.ts'
-import { type RowBlock, toBlock, toRows, withFields } from '../../../collections/values/row-block.ts'
+import type { Collection } from '../../../state/tables/catalog/collections.ts'
+import type { Effect } from '../../../state/tables/executor/program.ts'
+import { gatherRows } from '../../../state/tables/gather-rows.ts'
+import { joinRows } from '../../../state/tables/join-rows.ts'
+import { type Field, fieldNamed, storedSchema } from '../../../state/tables/schema.ts'
+import { declaredSchema, isKeyField } from '../../../state/tables/sharding.ts'
+import { type RowBlock, toBlock, toRows, withFields } from '../../../state/tables/values/row-block.ts'
 import type { Planner } from './row-plan.ts'
 import { routeRows } from './shard-routing.ts'
 import { type RowSource, upsertRows } from './write-rows.ts'

@@ -1,18 +1,18 @@
 /** Plans inserts and upserts. They read rows only for a partial upsert, a conflict check or a generated key that may be in use. */
 
 import assert from 'node:assert/strict'
-import { type Collection, DEFAULT_PARTITION } from '../../../collections/catalog/collections.ts'
-import { constraintsOf } from '../../../collections/catalog/constraints.ts'
-import type { Rows } from '../../../collections/column.ts'
-import { keptFields } from '../../../collections/executor/kept-values.ts'
-import type { ArrayOperation, Effect, OperationOf } from '../../../collections/executor/program.ts'
-import { tableOf } from '../../../collections/executor/table.ts'
-import { consecutiveRows } from '../../../collections/gather-rows.ts'
-import { isEnabled, timeZoneOf } from '../../../collections/request/property-values.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import { primaryKeyOf, type Schema } from '../../../collections/schema.ts'
-import { declaredSchema, hasCompositeKey, idFieldOf, shardKeyOf } from '../../../collections/sharding.ts'
-import type { WriteRules } from '../../../collections/values/assemble-rows.ts'
+import { type Collection, DEFAULT_PARTITION } from '../../../state/tables/catalog/collections.ts'
+import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
+import type { Rows } from '../../../state/tables/column.ts'
+import { keptFields } from '../../../state/tables/executor/kept-values.ts'
+import type { ArrayOperation, Effect, OperationOf } from '../../../state/tables/executor/program.ts'
+import { tableOf } from '../../../state/tables/executor/table.ts'
+import { consecutiveRows } from '../../../state/tables/gather-rows.ts'
+import { isEnabled, timeZoneOf } from '../../../state/tables/request/property-values.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { primaryKeyOf, type Schema } from '../../../state/tables/schema.ts'
+import { declaredSchema, hasCompositeKey, idFieldOf, shardKeyOf } from '../../../state/tables/sharding.ts'
+import type { WriteRules } from '../../../state/tables/values/assemble-rows.ts'
 import {
   EMPTY_BLOCK,
   gatherBlock,
@@ -21,7 +21,7 @@ import {
   toBlock,
   toRows,
   withValues,
-} from '../../../collections/values/row-block.ts'
+} from '../../../state/tables/values/row-block.ts'
 import type { RequestContent } from '../commits/request-tags.ts'
 import { type Call, partitionOf } from '../service/call.ts'
 import { requireLoaded } from '../service/read-rows.ts'

@@ -5,7 +5,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
-import type { CollectionViews } from '../collection-views.ts'
+import type { CollectionViews } from '../../views/collection-views.ts'
 
 const POLL_MS = 500
 /** Searches may scan this share of the vectors. Under steady writes, a running replica scans up to half as many. */

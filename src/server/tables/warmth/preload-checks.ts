@@ -1,7 +1,7 @@
 /** The checks that keep a preloaded view equal to a load of the stored records. `buffered` has the records not yet applied. */
 import type { ByteString } from '../../../base/bytes.ts'
 import type { Write } from '../../../base/machine.ts'
-import { sequenceOfBatch } from '../../../collections/shard/shard-records.ts'
+import { sequenceOfBatch } from '../../../state/tables/shard/shard-records.ts'
 import type { Sequenced } from '../feeds/shard-pages.ts'
 
 type Buffered = ReadonlyMap<number, ByteString>

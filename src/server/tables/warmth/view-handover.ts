@@ -8,8 +8,8 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import type { Write } from '../../../base/machine.ts'
 import type { Clock, Timer } from '../../../env/clock.ts'
-import { shardPrefix } from '../../../kv/record-keys.ts'
 import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { shardPrefix } from '../../../state/keys/record-keys.ts'
 import { isInState, isServed } from '../shard-scope.ts'
 
 const LAG_MS_MAX = 10_000

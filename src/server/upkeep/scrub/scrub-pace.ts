@@ -2,8 +2,8 @@
  * Throttles a scrub to an average byte rate and to short time slices, because client requests share the event
  * loop.
  */
-import { storageError } from '../../base/errors/errors.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
 
 /** The work between two pauses. The last chunk of a slice may take as long again. */
 const SLICE_MS = 2

@@ -1,11 +1,11 @@
 /** The parts of a node's storage that are scrubbed, and how corruption in each is handled. */
-import { storageError } from '../../base/errors/errors.ts'
-import type { Disk } from '../../env/disk.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { GroupHost } from '../../replica/host/group-host.ts'
-import { scrubLog } from '../../replica/repair/scrub-log.ts'
-import { type Identity, repairIdentity } from '../../storage/identity.ts'
-import type { Pace, SharedLog } from '../../storage/log/shared-log.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import type { Disk } from '../../../env/disk.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { GroupHost } from '../../../replica/host/group-host.ts'
+import { scrubLog } from '../../../replica/repair/scrub-log.ts'
+import { type Identity, repairIdentity } from '../../../storage/identity.ts'
+import type { Pace, SharedLog } from '../../../storage/log/shared-log.ts'
 import type { ScrubFinding } from './scrub-status.ts'
 
 export type FoundCorruption = Pick<ScrubFinding, 'what' | 'fate'>

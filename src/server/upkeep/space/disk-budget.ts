@@ -4,19 +4,19 @@
  * Failure model: a measurement that fails rejects and leaves the previous one in force.
  */
 
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { type Clock, sleep } from '../../env/clock.ts'
-import type { Disk, FreeSpace } from '../../env/disk.ts'
-import type { EngineSpace, EngineUsage } from '../../env/engine-space.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { Random } from '../../env/random.ts'
-import { ReserveFile } from '../../storage/space/reserve-file.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import { type Clock, sleep } from '../../../env/clock.ts'
+import type { Disk, FreeSpace } from '../../../env/disk.ts'
+import type { EngineSpace, EngineUsage } from '../../../env/engine-space.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { Random } from '../../../env/random.ts'
+import { ReserveFile } from '../../../storage/space/reserve-file.ts'
 import {
   computeBudget,
   planSpace,
   type SpaceBudget,
   STORED_COST_FACTOR,
-} from '../../storage/space/space-budget.ts'
+} from '../../../storage/space/space-budget.ts'
 
 const MIB = 1024 * 1024
 /**

@@ -4,10 +4,10 @@
  *
  * Failure model: a step that fails or is interrupted starts again after a pause.
  */
-import { storageError } from '../../base/errors/errors.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
+import { storageError } from '../../../base/errors/errors.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
 import { ScrubPace } from '../scrub/scrub-pace.ts'
 import type { SpaceReclaimer } from './space-reclaimer.ts'
 

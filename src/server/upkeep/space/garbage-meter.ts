@@ -1,6 +1,6 @@
 /** Collects a thread's garbage before it fills the memory. V8 does not know the limit of the process, and an idle thread never collects. */
-import { GARBAGE_BYTES_MIN, garbageBytesMax } from '../../base/memory-plan.ts'
-import type { ProcessMemory } from '../../env/memory.ts'
+import { GARBAGE_BYTES_MIN, garbageBytesMax } from '../../../base/memory-plan.ts'
+import type { ProcessMemory } from '../../../env/memory.ts'
 
 export class GarbageMeter {
   readonly #memory: ProcessMemory

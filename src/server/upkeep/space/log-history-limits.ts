@@ -1,13 +1,13 @@
 /** Derives the budget of the log history from a measurement of the disk and from the node's replicas. */
 
-import type { EngineSpace } from '../../env/engine-space.ts'
-import { isOnlyMember } from '../../replica/common/leadership.ts'
-import { groupEngineName } from '../../replica/lifecycle/open-group.ts'
-import type { HistoryBudget } from '../../storage/history/history-budget.ts'
-import { planSpace } from '../../storage/space/space-budget.ts'
-import type { LocalNode } from '../control/local-node.ts'
-import type { GroupSettings } from '../node-groups.ts'
-import { groupOptionsOf } from '../node-groups.ts'
+import type { EngineSpace } from '../../../env/engine-space.ts'
+import { isOnlyMember } from '../../../replica/common/leadership.ts'
+import { groupEngineName } from '../../../replica/lifecycle/open-group.ts'
+import type { HistoryBudget } from '../../../storage/history/history-budget.ts'
+import { planSpace } from '../../../storage/space/space-budget.ts'
+import type { GroupSettings } from '../../common/node-groups.ts'
+import { groupOptionsOf } from '../../common/node-groups.ts'
+import type { LocalNode } from '../../control/local-node.ts'
 import type { Measurement } from './disk-budget.ts'
 
 export const DEFAULT_LOG_HISTORY_BYTES = 16 * 1024 * 1024 * 1024

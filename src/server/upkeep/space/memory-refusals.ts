@@ -1,9 +1,9 @@
 /** The errors of a call that is refused working memory. They tell the caller whether to retry the call or to split it. */
 
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { CALL_TOO_LARGE, NO_MEMORY_FOR_CALL } from '../../base/memory-lease.ts'
-import { type HeapSizes, loneCallBytes, reserveBytesFor } from '../../base/memory-plan.ts'
-import { type Memory, memoryAdvice } from '../../env/memory.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import { CALL_TOO_LARGE, NO_MEMORY_FOR_CALL } from '../../../base/memory-lease.ts'
+import { type HeapSizes, loneCallBytes, reserveBytesFor } from '../../../base/memory-plan.ts'
+import { type Memory, memoryAdvice } from '../../../env/memory.ts'
 
 const MIB = 1024 * 1024
 

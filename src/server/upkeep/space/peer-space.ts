@@ -8,17 +8,17 @@
  * Failure model: reports are advisory and expire. They only reject or delay writes, so a lost or stale one is safe.
  */
 
-import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../base/ids.ts'
-import { readGroupId } from '../../base/read-group-id.ts'
-import type { Clock } from '../../env/clock.ts'
-import { allMembers, type Membership } from '../../raft/membership.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { groupEngineName } from '../../replica/lifecycle/open-group.ts'
-import { RequestKind } from '../../replica/transport/request-kinds.ts'
-import type { Transport } from '../../replica/transport/transport.ts'
+import { type ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteWriter } from '../../../base/byte-writer.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import { CONTROL_GROUP, type GroupId, type ReplicaId } from '../../../base/ids.ts'
+import { readGroupId } from '../../../base/read-group-id.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { allMembers, type Membership } from '../../../raft/membership.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { groupEngineName } from '../../../replica/lifecycle/open-group.ts'
+import { RequestKind } from '../../../replica/transport/request-kinds.ts'
+import type { Transport } from '../../../replica/transport/transport.ts'
 import type { DiskBudget } from './disk-budget.ts'
 
 const REPORT_TTL_MS = 5_000

@@ -6,18 +6,18 @@
  *
  * Failure model: the methods reject if the replica cannot be read or its group cannot be reached. A restart only delays the end.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { ShardStep } from '../../collections/shard/execute-shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { SESSION_REPLY_KEYS, shardPrefix } from '../../../state/keys/record-keys.ts'
+import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
 import {
   COLLECTING_ID,
   hasNote,
   RECEIPT_EPOCH_MS,
   receiptsBefore,
-} from '../../collections/shard/request-receipts.ts'
-import { SESSION_REPLY_KEYS, shardPrefix } from '../../kv/record-keys.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { mayHaveReturnedRows } from '../collections/queue/notes.ts'
-import type { ShardRouter } from '../collections/shard-router.ts'
+} from '../../../state/tables/shard/request-receipts.ts'
+import { mayHaveReturnedRows } from '../../tables/queue/notes.ts'
+import type { ShardRouter } from '../../tables/shard-router.ts'
 
 const PAGE = { limit: 1_024, bytesMax: 1024 * 1024 }
 /** The interval between checks of a shard whose receipts have not expired yet. */

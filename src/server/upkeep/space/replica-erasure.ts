@@ -6,11 +6,11 @@
  *
  * Failure model: the progress is only in memory. The caller starts a new erasure after a restart, or if the replica reopens.
  */
-import type { GroupId } from '../../base/ids.ts'
-import type { LogIndex } from '../../base/log-entry.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import type { SharedLog } from '../../storage/log/shared-log.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { LogIndex } from '../../../base/log-entry.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import type { SharedLog } from '../../../storage/log/shared-log.ts'
 import type { SpaceReclaimer } from './space-reclaimer.ts'
 
 /** A leader waits this long for followers that still need the entries. They then receive a snapshot. */

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Clock } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
 import { RowAdmission } from './row-admission.ts'
 
 const MIB = 2 ** 20

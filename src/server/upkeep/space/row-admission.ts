@@ -4,9 +4,9 @@
  * Failure model: if the views cannot be measured, the previous measurement stays in effect, less the rows admitted since.
  */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { TOO_LARGE } from '../../base/memory-lease.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import { TOO_LARGE } from '../../../base/memory-lease.ts'
 import {
   keyCacheBytes,
   LOW_BYTES,
@@ -14,15 +14,15 @@ import {
   reserveBytesFor,
   spareBytesFor,
   UNLEASED_BYTES_MAX,
-} from '../../base/memory-plan.ts'
-import { parseShardId } from '../../collections/shard/shard-records.ts'
-import type { Clock } from '../../env/clock.ts'
-import type { Logger } from '../../env/logger.ts'
-import { type Memory, memoryAdvice, type ProcessMemory } from '../../env/memory.ts'
-import type { Refusal } from '../../replica/common/space-gate.ts'
-import type { CollectionViews } from '../collections/collection-views.ts'
-import type { ShardFeed } from '../collections/feeds/shard-feed.ts'
-import { NO_VIEW_MEMORY, type ViewMemory } from '../collections/view-host/view-memory.ts'
+} from '../../../base/memory-plan.ts'
+import type { Clock } from '../../../env/clock.ts'
+import type { Logger } from '../../../env/logger.ts'
+import { type Memory, memoryAdvice, type ProcessMemory } from '../../../env/memory.ts'
+import type { Refusal } from '../../../replica/common/space-gate.ts'
+import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
+import type { ShardFeed } from '../../tables/feeds/shard-feed.ts'
+import type { CollectionViews } from '../../views/collection-views.ts'
+import { NO_VIEW_MEMORY, type ViewMemory } from '../../views/view-memory.ts'
 import { formatMib } from './disk-budget.ts'
 
 /** The assumed memory per byte of a record, indexes included, until the views are measured again. */

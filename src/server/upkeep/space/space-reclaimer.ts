@@ -4,14 +4,14 @@
  *
  * Failure model: a compaction that fails makes its replica reopen the engine. The next attempt is delayed with backoff.
  */
-import { backoff } from '../../base/backoff.ts'
-import type { Clock } from '../../env/clock.ts'
-import { EngineFault } from '../../env/engine.ts'
-import type { EngineSpace, EngineUsage } from '../../env/engine-space.ts'
-import type { Logger } from '../../env/logger.ts'
-import type { AnyGroup } from '../../replica/group/group-factory.ts'
-import { groupEngineName } from '../../replica/lifecycle/open-group.ts'
-import { planSpace } from '../../storage/space/space-budget.ts'
+import { backoff } from '../../../base/backoff.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { EngineFault } from '../../../env/engine.ts'
+import type { EngineSpace, EngineUsage } from '../../../env/engine-space.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { AnyGroup } from '../../../replica/group/group-factory.ts'
+import { groupEngineName } from '../../../replica/lifecycle/open-group.ts'
+import { planSpace } from '../../../storage/space/space-budget.ts'
 import type { DiskBudget, Measurement } from './disk-budget.ts'
 
 /** With space available, an engine is compacted when this share of it, and half a WAL segment, has been deleted. */

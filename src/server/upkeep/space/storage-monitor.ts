@@ -5,15 +5,15 @@
  * Failure model: a check that fails is logged and repeated at the next interval.
  */
 
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
-import { reserveBytesFor } from '../../base/memory-plan.ts'
-import type { Timer } from '../../env/clock.ts'
-import type { FreeSpace } from '../../env/disk.ts'
-import { type Memory, memoryAdvice } from '../../env/memory.ts'
-import { startPeriodicTask } from '../../env/periodic-task.ts'
-import { StorageProbe } from '../../storage/probe.ts'
-import { LowWatermark } from '../../storage/space/low-watermark.ts'
-import { DiskBudget, type DiskBudgetSources, type DiskBudgetWorld, formatMib } from '../space/disk-budget.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
+import { reserveBytesFor } from '../../../base/memory-plan.ts'
+import type { Timer } from '../../../env/clock.ts'
+import type { FreeSpace } from '../../../env/disk.ts'
+import { type Memory, memoryAdvice } from '../../../env/memory.ts'
+import { startPeriodicTask } from '../../../env/periodic-task.ts'
+import { StorageProbe } from '../../../storage/probe.ts'
+import { LowWatermark } from '../../../storage/space/low-watermark.ts'
+import { DiskBudget, type DiskBudgetSources, type DiskBudgetWorld, formatMib } from './disk-budget.ts'
 
 const CHECK_INTERVAL_MS = 1_000
 /** The check interval while entries are being applied and the space budget is nearly exhausted. */

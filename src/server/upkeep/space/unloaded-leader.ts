@@ -4,11 +4,11 @@
  *
  * Failure model: a peer that does not answer in time is skipped. The next refusal after a pause repeats a failed transfer.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { ReplicaId } from '../../base/ids.ts'
-import type { CollectionService } from '../collections/collection-service.ts'
-import type { ShardFeed } from '../collections/feeds/shard-feed.ts'
-import { successorsOf } from '../control/membership-reconciler.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { ReplicaId } from '../../../base/ids.ts'
+import { successorsOf } from '../../control/membership-reconciler.ts'
+import type { CollectionService } from '../../tables/collection-service.ts'
+import type { ShardFeed } from '../../tables/feeds/shard-feed.ts'
 
 const PROBE_TIMEOUT_MS = 1_000
 const PAUSE_MS = 5_000

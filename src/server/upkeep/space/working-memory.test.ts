@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
-import { createSimRandom } from '../../../sim/world/random.ts'
-import { holdRequest, holdValues, MEMORY_COSTS } from '../../base/memory-lease.ts'
-import type { Timer } from '../../env/clock.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
+import { holdRequest, holdValues, MEMORY_COSTS } from '../../../base/memory-lease.ts'
+import type { Timer } from '../../../env/clock.ts'
 import { WorkingMemory } from './working-memory.ts'
 
 const MIB = 2 ** 20

@@ -8,14 +8,14 @@
  */
 
 import assert from 'node:assert/strict'
-import { type StorageError, storageError } from '../../base/errors/errors.ts'
+import { type StorageError, storageError } from '../../../base/errors/errors.ts'
 import {
   type MemoryCosts,
   type MemoryLease,
   type MemoryLeases,
   REQUEST_PARTS,
   type ReplicationMemory,
-} from '../../base/memory-lease.ts'
+} from '../../../base/memory-lease.ts'
 import {
   AMPLE_BYTES,
   deletionLimitBytes,
@@ -28,9 +28,9 @@ import {
   reserveBytesFor,
   spareBytesFor,
   workingBytes,
-} from '../../base/memory-plan.ts'
-import type { Clock, Timer } from '../../env/clock.ts'
-import { type Memory, type ProcessMemory, UNLIMITED_MEMORY } from '../../env/memory.ts'
+} from '../../../base/memory-plan.ts'
+import type { Clock, Timer } from '../../../env/clock.ts'
+import { type Memory, type ProcessMemory, UNLIMITED_MEMORY } from '../../../env/memory.ts'
 import { GarbageMeter } from './garbage-meter.ts'
 import { heapRefusal, refusal } from './memory-refusals.ts'
 

@@ -4,7 +4,7 @@
  * A build can take many minutes, so the builder has two lanes. The main lane takes any build. Once that has run for a while, the
  * side lane takes short builds of other collections, and the builder alternates between the batches of both.
  */
-import type { ByteString } from '../../../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import type { Tracked } from './tracked-indexes.ts'
 
 /** The side lane opens after this many polls (five seconds). Waiting for a shorter build costs less than a second thread. */

@@ -3,9 +3,10 @@
  * read from the segment in batches, on demand, so the segment must not be compacted during the build.
  */
 
-import { clearBit, rowsOfBits } from '../../../../collections/bitmap.ts'
-import { toNumbers } from '../../../../collections/distance/to-numbers.ts'
-import { NO_ROW } from '../../../../collections/view/key-index.ts'
+import { type GraphSettings, settingsFor, type VectorBatch } from '../../../env/nearest-index.ts'
+import { clearBit, rowsOfBits } from '../../../state/tables/bitmap.ts'
+import { toNumbers } from '../../../state/tables/distance/to-numbers.ts'
+import { NO_ROW } from '../../../state/tables/view/key-index.ts'
 import {
   type IndexedField,
   type IndexLabels,
@@ -13,8 +14,7 @@ import {
   labelsOf,
   ROW_ID_WORDS,
   rowIdsOf,
-} from '../../../../collections/view/search/index-labels.ts'
-import { type GraphSettings, settingsFor, type VectorBatch } from '../../../../env/nearest-index.ts'
+} from '../../../state/tables/view/search/index-labels.ts'
 
 const BATCH_ROWS_MAX = 4_000
 /**

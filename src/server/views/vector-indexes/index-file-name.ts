@@ -1,7 +1,7 @@
 /** An index file's name identifies its segment: docs/internals/formats/collections.md, "Indexes". */
 import { Buffer } from 'node:buffer'
-import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../../base/bytes.ts'
-import { INDEX_METRICS, type IndexMetric } from '../../../../env/nearest-index.ts'
+import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../base/bytes.ts'
+import { INDEX_METRICS, type IndexMetric } from '../../../env/nearest-index.ts'
 
 export type IndexFile = {
   /** The shard id, in hexadecimal. */

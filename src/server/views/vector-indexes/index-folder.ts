@@ -1,13 +1,14 @@
 /** The folder in which a node keeps its vector index files. */
-import type { Field } from '../../../../collections/schema.ts'
-import type { Task } from '../../../../collections/task.ts'
+
 import type {
   IndexBuilder,
   IndexShape,
   NearestIndex,
   NearestIndexes,
   OnUnreadable,
-} from '../../../../env/nearest-index.ts'
+} from '../../../env/nearest-index.ts'
+import type { Field } from '../../../state/tables/schema.ts'
+import type { Task } from '../../../state/tables/task.ts'
 import { formatIndexFile, type IndexFile } from './index-file-name.ts'
 
 export type IndexFolder = {

@@ -1,8 +1,9 @@
 /** An open index of one segment. It translates labels to rows, and stays valid when the segment is compacted. */
 
-import { countBits, hasBit } from '../../../../collections/bitmap.ts'
-import type { Task } from '../../../../collections/task.ts'
-import { NO_ROW } from '../../../../collections/view/key-index.ts'
+import type { NearestIndex } from '../../../env/nearest-index.ts'
+import { countBits, hasBit } from '../../../state/tables/bitmap.ts'
+import type { Task } from '../../../state/tables/task.ts'
+import { NO_ROW } from '../../../state/tables/view/key-index.ts'
 import {
   type IndexedField,
   type IndexLabels,
@@ -11,11 +12,10 @@ import {
   matchLabels,
   renumberLabels,
   type ScannedRows,
-} from '../../../../collections/view/search/index-labels.ts'
-import type { Proposal } from '../../../../collections/view/search/search-segment.ts'
-import type { Segment } from '../../../../collections/view/segment.ts'
-import type { NearestIndex } from '../../../../env/nearest-index.ts'
-import type { Graph } from '../../view-messages.ts'
+} from '../../../state/tables/view/search/index-labels.ts'
+import type { Proposal } from '../../../state/tables/view/search/search-segment.ts'
+import type { Segment } from '../../../state/tables/view/segment.ts'
+import type { Graph } from '../view-messages.ts'
 import type { IndexFile } from './index-file-name.ts'
 import { RecallCheck } from './recall-check.ts'
 

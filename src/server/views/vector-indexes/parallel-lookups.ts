@@ -2,7 +2,7 @@
  * Runs the first index lookups of several searches together, so that the index can spread them over threads. A group
  * of lookups runs when a search first needs one of them. All the searches must read the same snapshots.
  */
-import type { Lookup, Proposal, Proposer } from '../../../../collections/view/search/search-segment.ts'
+import type { Lookup, Proposal, Proposer } from '../../../state/tables/view/search/search-segment.ts'
 
 export type PlannedSearch = {
   /** Searches with the same key have interchangeable proposers. */

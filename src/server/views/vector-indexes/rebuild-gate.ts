@@ -2,7 +2,7 @@
  * Holds back the rebuild of an index with many dead rows until it is this node's turn among the replicas (rebuild-turns.ts).
  * The gate has at most one request, and makes a new one for each rebuild, so that the turn passes on in between.
  */
-import type { ByteString } from '../../../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import type { Tracked } from './tracked-indexes.ts'
 
 /** A request without a grant after this many polls (five seconds) is waiting for another replica. */

@@ -3,11 +3,11 @@
  * searches do not reach. The check runs in short steps, because it shares a thread with searches.
  */
 
-import { isCloser } from '../../../../collections/distance/metric.ts'
-import { toNumbers } from '../../../../collections/distance/to-numbers.ts'
-import type { Segment } from '../../../../collections/view/segment.ts'
-import { SELF_RECALL_MIN } from '../../../../env/nearest-index.ts'
-import type { Graph } from '../../view-messages.ts'
+import { SELF_RECALL_MIN } from '../../../env/nearest-index.ts'
+import { isCloser } from '../../../state/tables/distance/metric.ts'
+import { toNumbers } from '../../../state/tables/distance/to-numbers.ts'
+import type { Segment } from '../../../state/tables/view/segment.ts'
+import type { Graph } from '../view-messages.ts'
 import { sampleOf } from './index-contents.ts'
 import { innerProduct, sharedOffset } from './shared-offset.ts'
 

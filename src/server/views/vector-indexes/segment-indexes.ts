@@ -2,33 +2,33 @@
  * Manages the indexes of the loaded segments: starts their builds (build-policy.ts, build-turns.ts), and serves their candidates to searches.
  *
  * Rows that arrive after a build are scanned until that costs more than the index search; then they are added to a copy of the index,
- * which replaces it. An index serves until its successor is ready, also across restarts and compaction (collections/view/search/index-labels.ts).
+ * which replaces it. An index serves until its successor is ready, also across restarts and compaction (state/tables/view/search/index-labels.ts).
  *
  * Failure model: searches scan a segment whose index cannot be built or read. Failed builds are retried with backoff, because each
  * costs CPU time and writes the whole file.
  */
 
-import { backoff } from '../../../../base/backoff.ts'
-import type { ByteString } from '../../../../base/bytes.ts'
-import { isCorruption, storageError, toStorageError } from '../../../../base/errors/errors.ts'
-import type { Metric } from '../../../../collections/distance/metric.ts'
-import { toNumbers } from '../../../../collections/distance/to-numbers.ts'
-import type { Field } from '../../../../collections/schema.ts'
-import { parseShardId } from '../../../../collections/shard/shard-records.ts'
-import { runWhile, type Task } from '../../../../collections/task.ts'
-import type { IndexedField } from '../../../../collections/view/search/index-labels.ts'
+import { backoff } from '../../../base/backoff.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { isCorruption, storageError, toStorageError } from '../../../base/errors/errors.ts'
+import type { Logger } from '../../../env/logger.ts'
+import type { NearestIndex } from '../../../env/nearest-index.ts'
+import type { Metric } from '../../../state/tables/distance/metric.ts'
+import { toNumbers } from '../../../state/tables/distance/to-numbers.ts'
+import type { Field } from '../../../state/tables/schema.ts'
+import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
+import { runWhile, type Task } from '../../../state/tables/task.ts'
+import type { IndexedField } from '../../../state/tables/view/search/index-labels.ts'
 import {
   type IndexLabels,
   matchLabels,
   unmatchedLabels,
-} from '../../../../collections/view/search/index-labels.ts'
-import { scanCost } from '../../../../collections/view/search/scan-costs.ts'
-import type { Proposer } from '../../../../collections/view/search/search-segment.ts'
-import type { Segment } from '../../../../collections/view/segment.ts'
-import type { ShardView } from '../../../../collections/view/shard-view.ts'
-import type { Logger } from '../../../../env/logger.ts'
-import type { NearestIndex } from '../../../../env/nearest-index.ts'
-import type { Graph, IndexSource } from '../../view-messages.ts'
+} from '../../../state/tables/view/search/index-labels.ts'
+import { scanCost } from '../../../state/tables/view/search/scan-costs.ts'
+import type { Proposer } from '../../../state/tables/view/search/search-segment.ts'
+import type { Segment } from '../../../state/tables/view/segment.ts'
+import type { ShardView } from '../../../state/tables/view/shard-view.ts'
+import type { Graph, IndexSource } from '../view-messages.ts'
 import { type BuildPlan, BuildPolicy, type BuildThresholds } from './build-policy.ts'
 import { BuildTurns, type Lane } from './build-turns.ts'
 import { contentsOf } from './index-contents.ts'

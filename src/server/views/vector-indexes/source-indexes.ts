@@ -4,18 +4,19 @@
  *
  * Failure model: a file that cannot be read or linked does not fit, and the segment gets an index of its own.
  */
-import { countBits } from '../../../../collections/bitmap.ts'
-import type { Task } from '../../../../collections/task.ts'
+
+import type { Logger } from '../../../env/logger.ts'
+import { countBits } from '../../../state/tables/bitmap.ts'
+import type { Task } from '../../../state/tables/task.ts'
 import {
   type IndexedField,
   indexableRows,
   matchLabels,
   unmatchedLabels,
-} from '../../../../collections/view/search/index-labels.ts'
-import type { Segment } from '../../../../collections/view/segment.ts'
-import type { ShardView } from '../../../../collections/view/shard-view.ts'
-import type { Logger } from '../../../../env/logger.ts'
-import type { Graph } from '../../view-messages.ts'
+} from '../../../state/tables/view/search/index-labels.ts'
+import type { Segment } from '../../../state/tables/view/segment.ts'
+import type { ShardView } from '../../../state/tables/view/shard-view.ts'
+import type { Graph } from '../view-messages.ts'
 import { formatIndexFile, type IndexFile, parseIndexFile } from './index-file-name.ts'
 import { type IndexFolder, openIndexFile } from './index-folder.ts'
 import { OpenIndex } from './open-index.ts'

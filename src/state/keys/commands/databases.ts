@@ -1,7 +1,7 @@
 /** The command table rows that act on whole databases. */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { KvCommandSpec } from '../command-spec.ts'
 import { databasesAt, NO_SUCH_DATABASE, parseDatabase } from '../keyspace/databases.ts'
 import { flushAll, flushDatabase } from '../keyspace/flush.ts'

@@ -3,7 +3,7 @@
  * Subscribers are not replicated state, so the reply is 0; the gateway or the script's leader replaces it with the count.
  * Outside transactions and scripts, a gateway delivers messages without the WAL.
  */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import type { KvCommandSpec } from '../command-spec.ts'
 
 function publishSpec(name: string, since: string, summary: string): KvCommandSpec {

@@ -2,7 +2,7 @@
  * The checksum at the end of a DUMP payload: CRC-64 with the Jones polynomial 0xad93d23594c935a9, reflected,
  * with initial value 0 and no final inversion. Computed in two 32-bit halves, because bigints are slow.
  */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 
 /** The bit-reversed polynomial: 0x95ac9329ac4bc9b5. */
 const POLYNOMIAL_HIGH = 0x95ac_9329

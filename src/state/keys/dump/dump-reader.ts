@@ -3,8 +3,8 @@
  * never throws.
  */
 import { Buffer } from 'node:buffer'
-import { MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteString } from '../../base/bytes.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { parseInteger } from '../numbers/integers.ts'
 import { parseUnbounded } from '../types/aggregate/doubles.ts'
 import { Crc64 } from './crc64.ts'

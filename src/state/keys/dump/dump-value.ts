@@ -1,8 +1,8 @@
 /** DUMP for each type. A standalone query builds a long payload over several event loop turns. */
 
 import { Buffer } from 'node:buffer'
-import type { ByteString } from '../../base/bytes.ts'
-import { toWallMs } from '../../base/clock-offset.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { toWallMs } from '../../../base/clock-offset.ts'
 import { STRING_TOO_LONG } from '../errors.ts'
 import { hasFieldExpiry, NO_EXPIRY, parseAggregate, recordType, stringValue, ValueType } from '../record.ts'
 import { error, type Reply } from '../reply.ts'

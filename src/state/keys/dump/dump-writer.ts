@@ -10,8 +10,8 @@
  *   zset     := length (string f64-little-endian)*   type 5; streams: stream-dump.ts
  *   length   := 00xxxxxx | 01xxxxxx xxxxxxxx | 10000000 u32-big-endian
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
 import { u32Bytes, u64Bytes } from '../record-keys.ts'
 import { Crc64 } from './crc64.ts'
 

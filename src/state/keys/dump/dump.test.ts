@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { rdbLength, rdbString } from '../../../test/faults/fuzz/dump-corpus.ts'
+import { rdbLength, rdbString } from '../../../../test/faults/fuzz/dump-corpus.ts'
 import { crc64 } from './crc64.ts'
 import { isIntact, readDump } from './dump-reader.ts'
 import { DumpWriter, RDB_VERSION, RdbType } from './dump-writer.ts'

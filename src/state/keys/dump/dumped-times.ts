@@ -1,5 +1,5 @@
 /** Converts the times of a DUMP payload, which are wall times, to the logical times that records store. */
-import { type HasClockOffset, toLogicalMs } from '../../base/clock-offset.ts'
+import { type HasClockOffset, toLogicalMs } from '../../../base/clock-offset.ts'
 import type { PendingEntry } from '../types/stream/consumer-group.ts'
 
 type ConsumerTimes = { readonly seenMs: number; readonly activeMs: number | null }

@@ -8,8 +8,8 @@
  */
 
 import { Buffer } from 'node:buffer'
-import { MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteString } from '../../base/bytes.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 
 const HEADER_BYTES = 6
 const END = 0xff

@@ -1,4 +1,4 @@
-/** Long computations on a payload are generators that pause regularly, so that RESTORE can run in parts (kv/transactions/parts.ts). */
+/** Long computations on a payload are generators that pause regularly, so that RESTORE can run in parts (state/keys/transactions/parts.ts). */
 
 export type Pausing<Result> = Generator<null, Result, unknown>
 

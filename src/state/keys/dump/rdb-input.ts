@@ -1,8 +1,8 @@
 /** The primitives of Redis' RDB encoding: lengths, and strings that are plain, integers or LZF-compressed. */
 import { Buffer } from 'node:buffer'
-import { MalformedBytes } from '../../base/byte-reader.ts'
-import { type ByteString, bufferToBytes } from '../../base/bytes.ts'
-import { COMMAND_WRITE_BYTES_MAX } from '../../base/machine.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
+import { type ByteString, bufferToBytes } from '../../../base/bytes.ts'
+import { COMMAND_WRITE_BYTES_MAX } from '../../../base/machine.ts'
 import { readU32, u64Bytes } from '../record-keys.ts'
 import { littleEndian } from './listpack.ts'
 

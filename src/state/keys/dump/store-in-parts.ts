@@ -1,7 +1,7 @@
-/** Stores a large decoded DUMP payload in parts (kv/transactions/parts.ts). The first part replaces the key, and the others append to it. */
+/** Stores a large decoded DUMP payload in parts (state/keys/transactions/parts.ts). The first part replaces the key, and the others append to it. */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { makeMember } from '../record.ts'
 import { memberKey } from '../record-keys.ts'
 import type { KeyEntry, KvTransaction } from '../transaction.ts'

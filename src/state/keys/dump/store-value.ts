@@ -1,6 +1,6 @@
 /** Stores a decoded DUMP payload in place of whatever a key holds. */
 
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { makeStringRecord } from '../record.ts'
 import type { KeyEntry, KvTransaction } from '../transaction.ts'
 import { hashOf } from '../types/hash/hashes.ts'

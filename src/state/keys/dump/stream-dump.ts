@@ -1,8 +1,8 @@
 /** Writes a stream in the RDB form of Redis 7.2, which stream-reader.ts describes. */
 
 import { Buffer } from 'node:buffer'
-import type { ByteString } from '../../base/bytes.ts'
-import { type HasClockOffset, toWallMs } from '../../base/clock-offset.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type HasClockOffset, toWallMs } from '../../../base/clock-offset.ts'
 import { readU64 } from '../record-keys.ts'
 import { type ConsumerGroup, parsePending } from '../types/stream/consumer-group.ts'
 import { fieldsOf, type Stream } from '../types/stream/stream.ts'

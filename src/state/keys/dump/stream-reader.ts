@@ -7,7 +7,7 @@
  *   consumer := name seenMs:8 [activeMs:8] count id:16*
  */
 import { Buffer } from 'node:buffer'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { parseInteger } from '../numbers/integers.ts'
 import { readU32 } from '../record-keys.ts'
 import type { PendingEntry } from '../types/stream/consumer-group.ts'

@@ -4,7 +4,7 @@
  *   ziplist := bytes:u32 tail:u32 count:u16 (previousLength encoding data)* 0xff
  *   intset  := width:u32 count:u32 integer*
  */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { readU32 } from '../record-keys.ts'
 import { malformed, RdbInput } from './rdb-input.ts'
 

@@ -1,7 +1,7 @@
 /** Redis' numbered databases. Before cluster version 3 only database 0 exists. */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { NOT_AN_INTEGER } from '../errors.ts'
 import { parseInteger } from '../numbers/integers.ts'
 import { type ErrorReply, error } from '../reply.ts'

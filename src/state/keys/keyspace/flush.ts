@@ -3,10 +3,10 @@
  * empty. Otherwise it deletes key by key, and refuses a database that is too large for one command.
  */
 
-import { isBucketSlot } from '../../base/buckets.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { KeyValue } from '../../base/machine.ts'
+import { isBucketSlot } from '../../../base/buckets.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { KeyValue } from '../../../base/machine.ts'
 import { SYNTAX_ERROR } from '../errors.ts'
 import { isTombstoneRecord, recordExpireMs } from '../record.ts'
 import {

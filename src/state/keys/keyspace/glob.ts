@@ -5,8 +5,8 @@
  * on. That suffices because the last `*` can consume whatever an earlier one could. No pattern takes
  * exponential time.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { Slot } from '../../base/ids.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { Slot } from '../../../base/ids.ts'
 import { slotOf } from '../slot.ts'
 
 const STAR = 0x2a

@@ -3,8 +3,8 @@
  * those expiry times in two parts, so that the sum stays an exact integer.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
-import type { KeyCounter } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { KeyCounter } from '../../../base/machine.ts'
 import { NO_EXPIRY } from '../record.ts'
 import { databaseOfKeyRecord, expiryCountsKey, keyCountKey, readU64, u64Bytes } from '../record-keys.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { createKvClient, type KvClient } from '../../../test/support/kv-client.ts'
+import { createKvClient, type KvClient } from '../../../../test/support/kv-client.ts'
 import { isError, type Reply } from '../reply.ts'
 import { hashKey, slotOf } from '../slot.ts'
 import { matchesGlob, slotOfPattern } from './glob.ts'

@@ -6,9 +6,9 @@
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import type { KeyRange, KeyValue } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { KeyRange, KeyValue } from '../../../base/machine.ts'
 import { BACKGROUND_BATCH_BYTES_MAX } from '../command-limits.ts'
 import { INVALID_CURSOR, NOT_AN_INTEGER, SYNTAX_ERROR } from '../errors.ts'
 import { parseInteger } from '../numbers/integers.ts'

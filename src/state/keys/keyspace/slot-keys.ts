@@ -1,7 +1,7 @@
 /** CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT. The key records of one slot are contiguous. */
-import type { ByteString } from '../../base/bytes.ts'
-import { SLOT_COUNT } from '../../base/ids.ts'
-import type { KeyValue } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { SLOT_COUNT } from '../../../base/ids.ts'
+import type { KeyValue } from '../../../base/machine.ts'
 import { NOT_AN_INTEGER } from '../errors.ts'
 import { parseInteger } from '../numbers/integers.ts'
 import { keyOfKeyRecord, keyRecordRange, scanPositionOfSlot } from '../record-keys.ts'

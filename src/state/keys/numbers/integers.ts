@@ -5,7 +5,7 @@
  * avoid bigint arithmetic.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 
 export type RedisInteger = number | bigint
 

@@ -7,7 +7,7 @@
  * Differences that remain: no hexadecimal input, no subnormal numbers (which print as 0 anyway).
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 
 export type LongDouble = {
   /** Signed, below 2^64. */

@@ -4,8 +4,8 @@
  * Invariants: the sequences of a lane increase in commit order. A receipt exists as long as its message. The lane's fence is the
  * highest sequence whose receipts have been deleted.
  */
-import { type ByteString } from '../../base/bytes.ts'
-import { META_PARTITION } from '../../base/machine.ts'
+import { type ByteString } from '../../../base/bytes.ts'
+import { META_PARTITION } from '../../../base/machine.ts'
 import {
   laneKey,
   messageKey,

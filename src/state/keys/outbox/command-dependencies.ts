@@ -1,5 +1,5 @@
 /** A group of commits keeps the call order only among the commands that take one route to their queue. */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { isJobCommand } from './outbox-command.ts'
 
 type RoutedCommand = { readonly args: readonly ByteString[]; readonly route: number }

@@ -2,7 +2,7 @@
  * The commands of the outbox, which carries the queue commands of a tenant's commit from its bucket to their queues
  * (docs/internals/design/collections/outbox.md).
  */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import type { ErrorReply } from '../reply.ts'
 
 /** The ordered messages from one bucket to the queues of one key slot. Both fields are slot numbers. */

@@ -6,7 +6,13 @@
  */
 
 import assert from 'node:assert/strict'
-import { type Context, type Done, type MachineView, META_PARTITION, type Steps } from '../../base/machine.ts'
+import {
+  type Context,
+  type Done,
+  type MachineView,
+  META_PARTITION,
+  type Steps,
+} from '../../../base/machine.ts'
 import type { KvLimits } from '../command-limits.ts'
 import { cursorKey, readU64, repliesKey, u64Bytes } from '../record-keys.ts'
 import { isError, type Reply } from '../reply.ts'

@@ -6,10 +6,10 @@
  * aggregates, and the pages of one list, stream or queue at a time.
  */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { type HasClockOffset, toWallMs } from '../../base/clock-offset.ts'
-import { formatDouble } from '../../base/display/format-double.ts'
-import type { KeyValue } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type HasClockOffset, toWallMs } from '../../../base/clock-offset.ts'
+import { formatDouble } from '../../../base/display/format-double.ts'
+import type { KeyValue } from '../../../base/machine.ts'
 import {
   isTombstoneRecord,
   memberExpireMs,

@@ -1,10 +1,10 @@
 /** The commands that recreate an aggregate from its key record and, for a list, stream or queue, its pages. Pure. */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { type HasClockOffset, toWallMs } from '../../base/clock-offset.ts'
-import { formatDouble } from '../../base/display/format-double.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { COMMAND_READ_BYTES_MAX, type MachineView } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type HasClockOffset, toWallMs } from '../../../base/clock-offset.ts'
+import { formatDouble } from '../../../base/display/format-double.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { COMMAND_READ_BYTES_MAX, type MachineView } from '../../../base/machine.ts'
 import { NO_EXPIRY, recordType, ValueType } from '../record.ts'
 import { u64Bytes } from '../record-keys.ts'
 import { KvTransaction } from '../transaction.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { rdbCompressed, rdbLength, seal } from '../../../test/faults/fuzz/dump-corpus.ts'
-import { COMMAND_WRITE_BYTES_MAX } from '../../base/machine.ts'
+import { rdbCompressed, rdbLength, seal } from '../../../../test/faults/fuzz/dump-corpus.ts'
+import { COMMAND_WRITE_BYTES_MAX } from '../../../base/machine.ts'
 import { error } from '../reply.ts'
 import { dumpFunctions, readFunctionDump } from './function-dump.ts'
 

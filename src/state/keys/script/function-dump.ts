@@ -3,8 +3,8 @@
  *
  *   payload := (0xf5 source:string)* version:u16-little-endian crc64:8
  */
-import { MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteString } from '../../base/bytes.ts'
+import { MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { crc64 } from '../dump/crc64.ts'
 import { RDB_VERSION } from '../dump/dump-writer.ts'
 import { RdbInput } from '../dump/rdb-input.ts'

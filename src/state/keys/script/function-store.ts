@@ -2,8 +2,8 @@
  * The replicated function libraries: one index record, and the source of each library by SHA-1
  * (docs/internals/formats/keyspace.md, "Scripts and functions").
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { META_PARTITION } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { META_PARTITION } from '../../../base/machine.ts'
 import { scriptKey } from '../record-keys.ts'
 import { error, OK, type Reply } from '../reply.ts'
 import type { KvTransaction } from '../transaction.ts'

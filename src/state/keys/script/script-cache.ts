@@ -2,8 +2,8 @@
  * The replicated script cache: source by SHA-1, evicted oldest first (docs/internals/formats/keyspace.md,
  * "Scripts and functions").
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { META_PARTITION } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { META_PARTITION } from '../../../base/machine.ts'
 import { readU32, readU64, scriptKey, u32Bytes, u64Bytes } from '../record-keys.ts'
 import { OK, type Reply } from '../reply.ts'
 import type { KvTransaction } from '../transaction.ts'

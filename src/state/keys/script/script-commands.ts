@@ -1,11 +1,11 @@
 /**
  * The scripting commands of the state machine. Those that need Lua have a row for routing and COMMAND only: the
- * leader replaces them with their effects (server/scripts), which may include the `holdfast.` commands here.
+ * leader replaces them with their effects (server/gateway/scripts), which may include the `holdfast.` commands here.
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { CommandFlag } from '../command-info.ts'
 import type { KvCommandSpec, KvExecutor } from '../command-spec.ts'
 import { matchesGlob } from '../keyspace/glob.ts'

@@ -1,5 +1,5 @@
 /** Which commands need the Lua interpreter, and where scripts and functions are stored. */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { parseInteger } from '../numbers/integers.ts'
 import { type ErrorReply, error } from '../reply.ts'
 

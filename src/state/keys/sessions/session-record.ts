@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type ByteString, EMPTY_BYTES } from '../../base/bytes.ts'
+import { type ByteString, EMPTY_BYTES } from '../../../base/bytes.ts'
 import { readU16, readU32, readU64, u64Bytes } from '../record-keys.ts'
 
 export const SESSION_REPLIES_MAX = 4_096

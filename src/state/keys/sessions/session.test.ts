@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { createKvClient, type KvClient, TEST_START_MS } from '../../../test/support/kv-client.ts'
+import { createKvClient, type KvClient, TEST_START_MS } from '../../../../test/support/kv-client.ts'
 import type { DedupTag } from '../command.ts'
 import { isError, type Reply } from '../reply.ts'
 import { ORDERED_SESSION_PREFIX, SESSION_OVERTAKEN } from './ordered-session.ts'

@@ -8,13 +8,13 @@
 
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { ByteReader } from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
-import { type ByteString, bufferToBytes, bytesToBuffer, EMPTY_BYTES } from '../../base/bytes.ts'
-import { toLogicalMs } from '../../base/clock-offset.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { SLOT_COUNT } from '../../base/ids.ts'
-import { META_PARTITION } from '../../base/machine.ts'
+import { ByteReader } from '../../../base/byte-reader.ts'
+import { ByteWriter } from '../../../base/byte-writer.ts'
+import { type ByteString, bufferToBytes, bytesToBuffer, EMPTY_BYTES } from '../../../base/bytes.ts'
+import { toLogicalMs } from '../../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { SLOT_COUNT } from '../../../base/ids.ts'
+import { META_PARTITION } from '../../../base/machine.ts'
 import type { DedupTag } from '../command.ts'
 import {
   parseSessionIdleKey,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { FIRST_BUCKET_SLOT as BUCKET } from '../../base/buckets.ts'
-import { makeGroupId } from '../../base/ids.ts'
+import { FIRST_BUCKET_SLOT as BUCKET } from '../../../base/buckets.ts'
+import { makeGroupId } from '../../../base/ids.ts'
 import { outOfScope } from './out-of-scope.ts'
 import { changeSlots, encodeScope, type Scope, scopeForMove, scopeOf, servesBuckets } from './scope.ts'
 

@@ -3,8 +3,8 @@
  * them.
  */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { SLOT_COUNT } from '../../base/ids.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { SLOT_COUNT } from '../../../base/ids.ts'
 import type { CommandInfo } from '../command-info.ts'
 import { commandKeys } from '../command-keys.ts'
 import { parseCursor } from '../keyspace/scan.ts'

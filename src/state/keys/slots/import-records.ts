@@ -5,9 +5,9 @@
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { type KeyRange, META_PARTITION } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { type KeyRange, META_PARTITION } from '../../../base/machine.ts'
 import { databasesAt } from '../keyspace/databases.ts'
 import { countExpiry, countKey } from '../keyspace/key-counts.ts'
 import { readBatch } from '../read-batch.ts'

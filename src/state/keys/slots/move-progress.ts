@@ -2,8 +2,8 @@
  * Each group's record of a slot move, kept until all parties know that it is over. The target records the
  * import's progress, and both groups record the outcome.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { META_PARTITION } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { META_PARTITION } from '../../../base/machine.ts'
 import type { KeyCounts } from '../keyspace/key-counts.ts'
 import { MOVE_FLOOR_KEY, moveProgressKey, readU64, u64Bytes } from '../record-keys.ts'
 import type { KvTransaction } from '../transaction.ts'

@@ -4,12 +4,12 @@
  */
 
 import assert from 'node:assert/strict'
-import { isBucketSlot } from '../../base/buckets.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { SLOT_COUNT } from '../../base/ids.ts'
-import { META_PARTITION } from '../../base/machine.ts'
-import { unreachable } from '../../base/unreachable.ts'
+import { isBucketSlot } from '../../../base/buckets.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { SLOT_COUNT } from '../../../base/ids.ts'
+import { META_PARTITION } from '../../../base/machine.ts'
+import { unreachable } from '../../../base/unreachable.ts'
 import type { KeyCounts } from '../keyspace/key-counts.ts'
 import { moveProgressRange, SLOTS_RESUMED_KEY, u64Bytes, VERSION_COUNTER_KEY } from '../record-keys.ts'
 import type { Reply } from '../reply.ts'

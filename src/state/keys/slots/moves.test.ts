@@ -5,10 +5,15 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import fc from 'fast-check'
-import { createKvClient, type KvClient, showReply, TEST_START_MS } from '../../../test/support/kv-client.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { makeGroupId, SLOT_COUNT } from '../../base/ids.ts'
-import type { Found } from '../../base/machine.ts'
+import {
+  createKvClient,
+  type KvClient,
+  showReply,
+  TEST_START_MS,
+} from '../../../../test/support/kv-client.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { makeGroupId, SLOT_COUNT } from '../../../base/ids.ts'
+import type { Found } from '../../../base/machine.ts'
 import type { DedupTag } from '../command.ts'
 import { databasesAt } from '../keyspace/databases.ts'
 import { companionRangesOfSlots, dataRangesOfSlots } from '../record-keys.ts'

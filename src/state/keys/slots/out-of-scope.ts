@@ -3,9 +3,9 @@
  * at the owning group, so clients see this error only if that takes too long.
  */
 
-import { isBucketSlot, slotOfShard } from '../../base/buckets.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { type GroupId, makeGroupId, SLOT_COUNT } from '../../base/ids.ts'
+import { isBucketSlot, slotOfShard } from '../../../base/buckets.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type GroupId, makeGroupId, SLOT_COUNT } from '../../../base/ids.ts'
 import type { KvCommand } from '../command.ts'
 import { kvCommands } from '../command-table.ts'
 import { parseInteger } from '../numbers/integers.ts'

@@ -2,9 +2,9 @@
  * The first command of a data group after a recovery from quorum loss (docs/internals/design/quorum-recovery.md). The group may
  * have lost its newest entries, while clients and other groups have already acted on them.
  */
-import type { GroupId } from '../../base/ids.ts'
-import { isCount, listOf, objectWith, oneOf, type Shape, tupleOf } from '../../base/json/json-shape.ts'
-import { META_PARTITION } from '../../base/machine.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import { isCount, listOf, objectWith, oneOf, type Shape, tupleOf } from '../../../base/json/json-shape.ts'
+import { META_PARTITION } from '../../../base/machine.ts'
 import { u64Bytes, VERSION_COUNTER_KEY } from '../record-keys.ts'
 import type { Reply } from '../reply.ts'
 import type { KvTransaction } from '../transaction.ts'

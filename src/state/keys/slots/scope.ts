@@ -5,9 +5,9 @@
  * docs/internals/formats/moving-slots.md describes the states.
  */
 import assert from 'node:assert/strict'
-import { FIRST_BUCKET_SLOT, isBucketSlot, SLOT_END } from '../../base/buckets.ts'
-import type { ByteString } from '../../base/bytes.ts'
-import { type GroupId, SLOT_COUNT } from '../../base/ids.ts'
+import { FIRST_BUCKET_SLOT, isBucketSlot, SLOT_END } from '../../../base/buckets.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { type GroupId, SLOT_COUNT } from '../../../base/ids.ts'
 
 /** The eRaft API reports these states as Serving, BePulling (both `sending` and `frozen`), Pulling and GCing. */
 export type SlotState = 'serving' | 'sending' | 'frozen' | 'receiving' | 'leaving'

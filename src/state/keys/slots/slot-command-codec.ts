@@ -11,11 +11,11 @@
  *   9 import            epoch:varint sequence:varint isWhole:u8 (from to)? records:varint (key isPresent:u8 value?)*
  */
 
-import { type ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import type { ByteWriter } from '../../base/byte-writer.ts'
-import type { Found } from '../../base/machine.ts'
-import { readGroupId } from '../../base/read-group-id.ts'
-import { unreachable } from '../../base/unreachable.ts'
+import { type ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
+import type { ByteWriter } from '../../../base/byte-writer.ts'
+import type { Found } from '../../../base/machine.ts'
+import { readGroupId } from '../../../base/read-group-id.ts'
+import { unreachable } from '../../../base/unreachable.ts'
 import type { BeginMove, ImportRecords, SlotCommand } from './slot-command.ts'
 
 const StepCode = {

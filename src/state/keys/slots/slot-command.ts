@@ -2,9 +2,9 @@
  * The commands that move a slot range (docs/internals/formats/moving-slots.md). Only leaders propose them,
  * never clients.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { GroupId } from '../../base/ids.ts'
-import type { Found } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { GroupId } from '../../../base/ids.ts'
+import type { Found } from '../../../base/machine.ts'
 
 export type SlotCommand = BeginMove | StepOfMove | CompareSlots | ImportRecords | TakeOverSlots
 

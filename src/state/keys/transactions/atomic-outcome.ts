@@ -3,7 +3,7 @@
  * deduplication sessions store.
  */
 
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import type { Appended } from '../outbox/outbox-command.ts'
 import type { ErrorReply, Reply } from '../reply.ts'
 

@@ -3,8 +3,8 @@
  * written (docs/internals/design/collections/atomic-commits.md).
  */
 
-import type { Context, Done, MachineView, Steps } from '../../base/machine.ts'
-import type { ShardExecutor } from '../../base/shard.ts'
+import type { Context, Done, MachineView, Steps } from '../../../base/machine.ts'
+import type { ShardExecutor } from '../../../base/shard.ts'
 import type { AtomicCommand, WatchedKey } from '../command.ts'
 import type { KvLimits } from '../command-limits.ts'
 import { appendMessages } from '../outbox/bucket-steps.ts'

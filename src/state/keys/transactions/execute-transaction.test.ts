@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { createKvClient, type KvClient, TEST_START_MS } from '../../../test/support/kv-client.ts'
-import { checkKeyRecords } from '../../../test/support/kv-invariants.ts'
+import { createKvClient, type KvClient, TEST_START_MS } from '../../../../test/support/kv-client.ts'
+import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
 import { NIL_ARRAY, OK, type Reply } from '../reply.ts'
 import { TOMBSTONE_MS } from '../transaction.ts'
 

@@ -5,7 +5,7 @@
  * A single command that runs in parts (parts.ts) takes the same path.
  */
 import assert from 'node:assert/strict'
-import { type Context, type Done, type MachineView, type Need, type Steps } from '../../base/machine.ts'
+import { type Context, type Done, type MachineView, type Need, type Steps } from '../../../base/machine.ts'
 import type { ClientCommand, TransactionCommand, WatchedKey } from '../command.ts'
 import { transactionSlot } from '../command-keys.ts'
 import { type KvLimits, MEMORY_LIMIT_EXCEEDED } from '../command-limits.ts'

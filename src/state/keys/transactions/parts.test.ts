@@ -1,8 +1,8 @@
 /** Compares commands that run in parts with the same commands at cluster version 3, which never splits them. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createKvClient, type KvClient, TEST_START_MS } from '../../../test/support/kv-client.ts'
-import { checkKeyRecords } from '../../../test/support/kv-invariants.ts'
+import { createKvClient, type KvClient, TEST_START_MS } from '../../../../test/support/kv-client.ts'
+import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
 import { createKvMachine } from '../machine.ts'
 import { isError, type Reply } from '../reply.ts'
 

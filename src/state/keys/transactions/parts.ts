@@ -2,7 +2,7 @@
  * A large command as a sequence of small parts (docs/internals/design/large-commands.md). Each part runs on the staged
  * writes of the earlier ones, and the event loop may run between two parts. All parts take effect together, or none.
  */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import type { Reply } from '../reply.ts'
 import type { KvTransaction } from '../transaction.ts'
 

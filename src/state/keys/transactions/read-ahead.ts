@@ -5,8 +5,8 @@
  * again for every page, in quadratic time. The pages of a queue have consecutive numbers, so each repeated miss requests
  * the next page in both directions. This only warms the cache and never affects a result.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { MachineView } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { MachineView } from '../../../base/machine.ts'
 import { pageKeysAround } from '../record-keys.ts'
 
 const DISTANCE_MAX = 1_024

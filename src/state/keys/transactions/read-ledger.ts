@@ -5,8 +5,8 @@
  * The byte count determines whether a command exceeds the read limit, so it must not depend on what a replica has cached.
  * Only attempts that completed are counted; the others are rolled back.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { KeyRange, MachineView, Need, RangePart } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { KeyRange, MachineView, Need, RangePart } from '../../../base/machine.ts'
 import { ReadAhead } from './read-ahead.ts'
 
 export class ReadLedger implements MachineView {

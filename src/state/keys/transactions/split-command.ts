@@ -3,8 +3,8 @@
  * part of the format.
  */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import { kvCommands } from '../command-table.ts'
 import { findCommand } from '../find-command.ts'
 import { OK, type Reply } from '../reply.ts'

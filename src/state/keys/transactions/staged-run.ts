@@ -5,7 +5,7 @@
  * commands run speculatively on a scratch layer, so that the same fetch brings their data too.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import {
   COMMAND_WRITE_BYTES_MAX,
   type Context,
@@ -13,7 +13,7 @@ import {
   type MachineView,
   type Need,
   type Steps,
-} from '../../base/machine.ts'
+} from '../../../base/machine.ts'
 import { exceedsWriteLimit, type KvLimits, MEMORY_LIMIT_EXCEEDED, REPLY_WEIGHT } from '../command-limits.ts'
 import { kvCommands } from '../command-table.ts'
 import { TOO_MUCH_READ, TOO_MUCH_WRITTEN } from '../errors.ts'

@@ -2,8 +2,8 @@
  * The state that a command inside a transaction sees: the underlying view, overlaid with the writes of the
  * earlier commands. The writes exist only here until the whole transaction completes.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import { KeyOrder } from '../../base/containers/key-order.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { KeyOrder } from '../../../base/containers/key-order.ts'
 import {
   type KeyRange,
   type KeyValue,
@@ -11,7 +11,7 @@ import {
   META_PREFIX,
   type RangePart,
   type Write,
-} from '../../base/machine.ts'
+} from '../../../base/machine.ts'
 import { versionOfMemberKey } from '../record-keys.ts'
 
 const NOTHING: RangePart = { records: [], bytes: 0, isTruncated: false }

@@ -1,5 +1,5 @@
 /** Limits on the number of commands and watched keys in a transaction. In practice, applications reach the byte limits first. */
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 
 /** Equal to the argument limit of a single command. */
 export const TRANSACTION_COMMANDS_MAX = 1_048_576

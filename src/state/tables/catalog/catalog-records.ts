@@ -2,11 +2,11 @@
  * The records of the collection catalog (docs/internals/formats/collections.md). Format 1 is a single record. Format 2 has a
  * head, an entry per collection, a record per name and a change log, so that a change costs the same in a catalog of any size.
  */
-import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
-import { rememberLast } from '../../base/containers/remember-last.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { fromWideJson, toWideJson } from '../../base/json/wide-json.ts'
-import { type Found, META_PREFIX } from '../../base/machine.ts'
+import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
+import { rememberLast } from '../../../base/containers/remember-last.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
+import { type Found, META_PREFIX } from '../../../base/machine.ts'
 import { u64Bytes } from '../shard/shard-records.ts'
 import { type CatalogEntry, type CatalogHeader, type Collections, NO_COLLECTIONS } from './collections.ts'
 

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeField } from '../../../test/support/collections/arbitrary-rows.ts'
+import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
 import { DataType } from '../schema.ts'
 import { decodeHead, encodeSingleRecord } from './catalog-records.ts'
 import type { CollectionsChange, RefusalKind } from './change.ts'

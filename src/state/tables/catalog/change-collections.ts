@@ -3,8 +3,8 @@
  * a request that has already been applied succeeds without changing anything.
  */
 
-import { serialOf } from '../../base/buckets.ts'
-import { unreachable } from '../../base/unreachable.ts'
+import { serialOf } from '../../../base/buckets.ts'
+import { unreachable } from '../../../base/unreachable.ts'
 import { aliasNotFound, databaseNotFound, tableExists, tableNotFound } from '../request/messages.ts'
 import {
   DataType,

@@ -2,7 +2,7 @@
  * Receipts of the catalog changes that carried a request ID. Without one, the retry of a rename would fail, and that of an alias
  * switch could undo a later switch (docs/internals/formats/collections.md, "Collection catalog"). Pure.
  */
-import { type MachineView, META_PARTITION, type Need, type Write } from '../../base/machine.ts'
+import { type MachineView, META_PARTITION, type Need, type Write } from '../../../base/machine.ts'
 import { RECEIPT_EPOCH_MS } from '../shard/request-receipts.ts'
 import { COLLECTIONS_KEY } from './catalog-records.ts'
 import { readExisting } from './working-set.ts'

@@ -4,7 +4,7 @@
  *
  * Failure model: Milvus clients can set any property, so one that describes no valid index is ignored.
  */
-import { isString, listOf } from '../../base/json/json-shape.ts'
+import { isString, listOf } from '../../../base/json/json-shape.ts'
 import { isIndexable } from '../scalar-index/key-column.ts'
 import { DataType, type Field, fieldNamed, type Schema } from '../schema.ts'
 import type { Collection, Properties } from './collections.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { slotOf } from '../../base/key-slot.ts'
+import { slotOf } from '../../../base/key-slot.ts'
 import { shardId } from '../shard/shard-records.ts'
 import { NO_COLLECTIONS } from './collections.ts'
 import { allocateCollectionId } from './hash-tag.ts'

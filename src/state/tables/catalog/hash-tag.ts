@@ -4,9 +4,9 @@
  * average.
  */
 
-import { BUCKETED_ID_OFFSET, FIRST_BUCKET_SLOT } from '../../base/buckets.ts'
-import { type ByteString, utf8ToBytes } from '../../base/bytes.ts'
-import { slotOf } from '../../base/key-slot.ts'
+import { BUCKETED_ID_OFFSET, FIRST_BUCKET_SLOT } from '../../../base/buckets.ts'
+import { type ByteString, utf8ToBytes } from '../../../base/bytes.ts'
+import { slotOf } from '../../../base/key-slot.ts'
 import { shardId } from '../shard/shard-records.ts'
 import { type Refusal, refuse } from './change.ts'
 import type { Collections, Properties } from './collections.ts'

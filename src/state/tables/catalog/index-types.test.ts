@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { makeField } from '../../../test/support/collections/arbitrary-rows.ts'
+import { makeField } from '../../../../test/support/collections/arbitrary-rows.ts'
 import { DataType } from '../schema.ts'
 import type { Collection, Properties } from './collections.ts'
 import { isOnDisk } from './index-types.ts'

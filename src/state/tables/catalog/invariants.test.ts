@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom } from '../../../sim/world/random.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
 import { DataType, type Field } from '../schema.ts'
 import type { CollectionsChange } from './change.ts'
 import { changeCollections } from './change-collections.ts'

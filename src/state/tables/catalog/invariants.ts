@@ -6,7 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { serialOf } from '../../base/buckets.ts'
+import { serialOf } from '../../../base/buckets.ts'
 import { namesOf } from '../schema.ts'
 import type { Collection, Collections } from './collections.ts'
 

@@ -3,7 +3,7 @@
  * check in each of them, this module compares the table before and after any change. Pure.
  */
 
-import { slotOfShard } from '../../base/buckets.ts'
+import { slotOfShard } from '../../../base/buckets.ts'
 import { shardId } from '../shard/shard-records.ts'
 import { type Refusal, refuse } from './change.ts'
 import {

@@ -1,5 +1,5 @@
 /** The query by which a node brings its copy of the catalog up to date. */
-import type { Done, MachineView, Need, Walk } from '../../base/machine.ts'
+import type { Done, MachineView, Need, Walk } from '../../../base/machine.ts'
 import {
   CATALOG_RANGE,
   type CatalogHead,

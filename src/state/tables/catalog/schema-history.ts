@@ -13,7 +13,7 @@ import {
   objectWith,
   oneOf,
   optional,
-} from '../../base/json/json-shape.ts'
+} from '../../../base/json/json-shape.ts'
 import { makeDynamicField } from '../request/schema-rules.ts'
 import { FIELD_NAME, type Field, fieldNamed, isDropped, namesOf, withDefault } from '../schema.ts'
 import { inheritHistory } from './change-fields.ts'

@@ -3,7 +3,7 @@
  * malformed definition would fail on every node at every start.
  */
 
-import { BUCKET_COUNT } from '../../base/buckets.ts'
+import { BUCKET_COUNT } from '../../../base/buckets.ts'
 import {
   integerBetween,
   isBoolean,
@@ -15,7 +15,7 @@ import {
   oneOf,
   optional,
   recordOf,
-} from '../../base/json/json-shape.ts'
+} from '../../../base/json/json-shape.ts'
 import { isJsonDefault } from '../missing-values.ts'
 import {
   ANALYZER_REVISIONS,

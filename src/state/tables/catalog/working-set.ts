@@ -4,9 +4,9 @@
  * version 5 writes it back in format 2.
  */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../base/feature-versions.ts'
-import { type MachineView, META_PARTITION, type Need, type Write } from '../../base/machine.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { type MachineView, META_PARTITION, type Need, type Write } from '../../../base/machine.ts'
 import {
   type CatalogHead,
   type CatalogUpdate,

@@ -8,7 +8,7 @@
  * Blocks come from a buddy allocator: sizes are powers of two, and two free halves are merged.
  */
 import assert from 'node:assert/strict'
-import { storageError } from '../../base/errors/errors.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import { KERNEL_BYTES } from './kernel-bytes.ts'
 
 export const BLOCK_BYTES_MIN = 1024

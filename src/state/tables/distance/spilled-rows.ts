@@ -5,7 +5,7 @@
  * Failure model: a failed write changes nothing, and the caller keeps the rows. A failed read or a checksum mismatch is reported to
  * the storage and throws a corruption error, so no caller sees a corrupt row.
  */
-import { crc32OfRange } from '../../base/checksum.ts'
+import { crc32OfRange } from '../../../base/checksum.ts'
 import { reportCorruption, type SpillFile, type VectorStorage } from './vector-storage.ts'
 
 /** Reading this many unneeded bytes between two rows costs as much as a second read. */

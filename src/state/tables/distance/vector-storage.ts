@@ -1,6 +1,6 @@
 /** The files in which a view keeps original vectors and long values. They are injected, so that this layer does no I/O of its own. */
 
-import { storageError } from '../../base/errors/errors.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import type { ColumnCache } from '../view/column-cache.ts'
 
 /** A file of derived data that lives no longer than its view, so it is never synced. All calls are blocking. */

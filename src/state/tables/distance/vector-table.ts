@@ -9,8 +9,8 @@
  */
 
 import assert from 'node:assert/strict'
-import { crc32 } from '../../base/checksum.ts'
-import { pooledArray } from '../../base/pooled-array.ts'
+import { crc32 } from '../../../base/checksum.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import { DataType, vectorBytes } from '../schema.ts'
 import { collectAllowed, hasBit, toWords } from './allowed-rows.ts'
 import { type Bounds, type Hits, isMetricOf, METRICS, type Metric } from './metric.ts'

@@ -5,8 +5,8 @@
  * The preview and the commit may run on different nodes, so any change to the digest needs a new cluster version.
  */
 
-import { sha256Hex } from '../../base/checksum.ts'
-import { toWideJson } from '../../base/json/wide-json.ts'
+import { sha256Hex } from '../../../base/checksum.ts'
+import { toWideJson } from '../../../base/json/wide-json.ts'
 import { DataType, type Field } from '../schema.ts'
 import { type Cell, cellAt } from '../values/cells.ts'
 import { stringifyJson } from '../values/deep-json.ts'

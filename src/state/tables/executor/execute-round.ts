@@ -11,8 +11,8 @@
  */
 
 import assert from 'node:assert/strict'
-import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
-import { pooledArray } from '../../base/pooled-array.ts'
+import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import type { Filter } from '../filter/plan.ts'
 import { decodeRecordBatch, type EncodedBatch, encodeRecordBatch, insertedRowsOf } from '../record-batch.ts'
 import { encodeRows, rowsBytes } from '../rows-codec.ts'

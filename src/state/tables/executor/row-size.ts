@@ -1,9 +1,9 @@
 /** The size limit of one row. A larger row would not fit into a Milvus request, so its export could not be imported. */
 
-import type { Rows } from '../../collections/column.ts'
-import { RequestError } from '../../collections/request/request-error.ts'
-import { rowsBytes } from '../../collections/rows-codec.ts'
-import { DataType, type Schema } from '../../collections/schema.ts'
+import type { Rows } from '../column.ts'
+import { RequestError } from '../request/request-error.ts'
+import { rowsBytes } from '../rows-codec.ts'
+import { DataType, type Schema } from '../schema.ts'
 
 const MIB = 1024 * 1024
 const ROW_BYTES_MAX = 60 * MIB

@@ -1,7 +1,7 @@
 /** What the executor knows of a collection. Plain data, because the views' thread has a copy. */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import type { Collection, Reference, Referrer, UniqueRule } from '../catalog/collections.ts'
 import { constraintsOf } from '../catalog/constraints.ts'
 import { referencesFrom, referrersOf } from '../catalog/references.ts'

@@ -3,7 +3,7 @@
  * towards zero. An operation without a result (division by zero, overflow) yields null, which makes the row's
  * condition unknown. Shifts and bitwise operators accept only integers.
  */
-import { unreachable } from '../../base/unreachable.ts'
+import { unreachable } from '../../../base/unreachable.ts'
 import type { ArithmeticOperator } from './syntax/syntax.ts'
 
 export const INT64_MIN = -(1n << 63n)

@@ -3,7 +3,7 @@
  * it.
  */
 
-import { editDistance } from '../../base/display/suggest.ts'
+import { editDistance } from '../../../base/display/suggest.ts'
 
 /** The maximum number of suggestions for an unknown name. */
 const NEAR_NAMES_MAX = 5

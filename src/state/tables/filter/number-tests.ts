@@ -2,7 +2,7 @@
  * Numeric predicates. Their loops are branch-free, which halves the time on values in random order (1.4 ns
  * per row instead of 2.9).
  */
-import { pooledArray } from '../../base/pooled-array.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import { BLOCK_ROWS, type DoubleBlock, type LongBlock, type NumberBlock } from './blocks.ts'
 import { testBlockRange } from './range-kernel.ts'
 import { wordsOf } from './row-blocks.ts'

@@ -3,7 +3,7 @@
  * that memory use is independent of the collection's size and the block stays in the CPU cache.
  */
 import assert from 'node:assert/strict'
-import { pooledArray } from '../../base/pooled-array.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import { type Column, hasValue, type Rows, type Validity } from '../column.ts'
 import { calculateFloat, calculateInteger, calculateSafeInteger } from './arithmetic.ts'
 import type { Block, DoubleBlock, LongBlock, Missing, NumberBlock, TextBlock } from './blocks.ts'

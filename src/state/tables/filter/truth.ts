@@ -3,7 +3,7 @@
  * bitwise operations on four rows at a time.
  */
 
-import { pooledArray } from '../../base/pooled-array.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import type { Missing } from './blocks.ts'
 
 export const FALSE = 0

@@ -1,11 +1,11 @@
 /**
- * The replicated state of a background job, independent of what the job does. server/collections/jobs runs it.
+ * The replicated state of a background job, independent of what the job does. server/backup/snapshots/jobs runs it.
  *
  * A job consists of ordered lists of tasks, called lanes. Lanes run in parallel, and the tasks of one lane run in order. A
  * worker claims a job by raising its epoch; updates that carry an older epoch are ignored, which fences the workers of
  * former leaders.
  */
-import { unreachable } from '../../base/unreachable.ts'
+import { unreachable } from '../../../base/unreachable.ts'
 
 export const JOB_STATES = ['Pending', 'InProgress', 'Completed', 'Failed'] as const
 /** Jobs and tasks have the same states. */

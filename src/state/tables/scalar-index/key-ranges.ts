@@ -1,5 +1,5 @@
 /** Translates a condition on one field or JSON path into the ranges of index keys that contain its matches. */
-import { utf8ToBytes } from '../../base/bytes.ts'
+import { utf8ToBytes } from '../../../base/bytes.ts'
 import { literalStartOf, prefixOf } from '../filter/like-pattern.ts'
 import type { Condition } from '../filter/plan.ts'
 import { type JsonPath, readToken } from '../filter/read-json.ts'

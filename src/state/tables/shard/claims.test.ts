@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { ShardRecords } from '../../base/shard.ts'
+import type { ShardRecords } from '../../../base/shard.ts'
 import { claimedMs } from './claims.ts'
 import { CHECKED_BYTES_MAX } from './written-keys.ts'
 

@@ -3,8 +3,8 @@
  * Only releases up to 0.11 take claims, but their log entries must still apply unchanged.
  * A write waits only for the claims of older transactions, so none can deadlock and the oldest commits. Correctness needs no claim.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { ShardRecords } from '../../base/shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { ShardRecords } from '../../../base/shard.ts'
 import { affectsReads, type Reads } from './predicates.ts'
 import { CHECKED_BYTES_MAX, rowsOfBatches } from './written-keys.ts'
 

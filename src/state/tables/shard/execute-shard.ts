@@ -7,8 +7,8 @@
 
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
-import type { ShardExecutor, ShardRecords } from '../../base/shard.ts'
+import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../base/bytes.ts'
+import type { ShardExecutor, ShardRecords } from '../../../base/shard.ts'
 import { nextHybridTime } from '../hybrid-time.ts'
 import { CLAIMS_KEY } from './claims.ts'
 import { GIVEN_KEYS_KEY } from './given-keys.ts'

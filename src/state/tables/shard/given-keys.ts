@@ -2,7 +2,7 @@
  * The ranges that cover the keys which clients have chosen in a shard of an autoID collection. They may cover other keys too.
  * Pure (docs/internals/design/collections/transactions.md, "Generated keys").
  */
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 
 export const GIVEN_KEYS_KEY: ByteString = 'g'
 /** It affects the result of applying a log entry, so it is part of the format. */

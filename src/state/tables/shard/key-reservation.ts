@@ -3,7 +3,7 @@
  * wait. It only prevents starvation: conflict detection alone ensures correctness, so a lease may expire or be ignored at any time.
  */
 import { Buffer } from 'node:buffer'
-import { type ByteString, bufferToBytes, bytesToBuffer } from '../../base/bytes.ts'
+import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../base/bytes.ts'
 import { hasBit, setBits } from '../bitmap.ts'
 import { hashOfValue } from '../spread.ts'
 import { readU64, u64Bytes } from './shard-records.ts'

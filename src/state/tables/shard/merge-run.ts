@@ -7,7 +7,7 @@
  * (view/shard-view.ts, `livingRows`).
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { hasBit } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
 import { gatherRows } from '../gather-rows.ts'

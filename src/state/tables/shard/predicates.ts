@@ -3,7 +3,7 @@
  * (docs/internals/formats/collections.md, "Conflicts"). Pure, and independent of the schema and of Unicode tables.
  */
 import { Buffer } from 'node:buffer'
-import { type ByteString, bytesToBuffer, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
+import { type ByteString, bytesToBuffer, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import {
   findJson,

@@ -2,9 +2,9 @@
  * Receipts of the client requests that a shard has applied, which let it deduplicate a retry sent through any node
  * (docs/internals/formats/collections.md, "Receipts"). Pure.
  */
-import type { ByteString } from '../../base/bytes.ts'
-import type { KeyValue } from '../../base/machine.ts'
-import type { ShardRecords } from '../../base/shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { KeyValue } from '../../../base/machine.ts'
+import type { ShardRecords } from '../../../base/shard.ts'
 import { u64Bytes } from './shard-records.ts'
 
 /** The length of a receipt epoch. A lookup finds a receipt during the epoch in which it was written and during the next one. */

@@ -1,8 +1,8 @@
 /** Shard ids and the encoding of shard records: docs/internals/formats/collections.md. */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
-import { SHARD_ID_BYTES } from '../../base/shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
+import { SHARD_ID_BYTES } from '../../../base/shard.ts'
 import type { HybridTime } from '../hybrid-time.ts'
 
 export type ShardName = { readonly collection: number; readonly number: number }

@@ -5,7 +5,7 @@
  * An expiry batch moves together with the rows, so it removes the same rows as before. A time that would precede 1970 becomes 0.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { type HybridTime, hybridTime } from '../hybrid-time.ts'
 import {
   decodeRecord,

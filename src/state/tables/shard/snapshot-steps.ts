@@ -6,8 +6,8 @@
  * harmless when it arrives late.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../base/bytes.ts'
-import type { ShardRecords } from '../../base/shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import type { ShardRecords } from '../../../base/shard.ts'
 import type { SequencedRecord } from './merge-run.ts'
 import {
   batchKey,

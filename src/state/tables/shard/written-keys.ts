@@ -3,8 +3,8 @@
  * view of the rows. Pure.
  */
 import assert from 'node:assert/strict'
-import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
-import type { ShardRecords } from '../../base/shard.ts'
+import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
+import type { ShardRecords } from '../../../base/shard.ts'
 import type { Column, Rows } from '../column.ts'
 import {
   decodeRecordBatch,

@@ -6,7 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { serialOf } from '../../base/buckets.ts'
+import { serialOf } from '../../../base/buckets.ts'
 import { exceededSize, refuseAnotherCollection } from '../catalog/catalog-limits.ts'
 import { type Refusal, refuse } from '../catalog/change.ts'
 import { notFound } from '../catalog/change-collections.ts'

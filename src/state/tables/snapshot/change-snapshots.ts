@@ -1,8 +1,8 @@
 /** The state machine of snapshots and their pins: PENDING → COMMITTED → DELETING. Pure. */
 
-import { utf8ToBytes } from '../../base/bytes.ts'
-import { toWideJson } from '../../base/json/wide-json.ts'
-import { unreachable } from '../../base/unreachable.ts'
+import { utf8ToBytes } from '../../../base/bytes.ts'
+import { toWideJson } from '../../../base/json/wide-json.ts'
+import { unreachable } from '../../../base/unreachable.ts'
 import { type Refusal, refuse } from '../catalog/change.ts'
 import { restorableDefinition } from '../catalog/change-rebuilds.ts'
 import type { Collections } from '../catalog/collections.ts'

@@ -1,6 +1,6 @@
 /** The commands that change the snapshot state. Each may be applied more than once, and late. */
 
-import type { ByteString } from '../../base/bytes.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import type { Refusal } from '../catalog/change.ts'
 import type { Collections } from '../catalog/collections.ts'
 import type { JobUpdate } from '../jobs/job.ts'

@@ -1,8 +1,8 @@
 /** The control group's record of snapshots, pins and restore jobs (docs/internals/formats/collection-snapshots.md). */
 
-import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../base/bytes.ts'
-import { rememberLast } from '../../base/containers/remember-last.ts'
-import { FORMAT_VERSIONS } from '../../base/format-versions.ts'
+import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
+import { rememberLast } from '../../../base/containers/remember-last.ts'
+import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
 import type { Collection } from '../catalog/collections.ts'
 import type { DeclaredReference } from '../catalog/references.ts'
 import { isActive, type Job } from '../jobs/job.ts'

@@ -5,9 +5,9 @@
  * A checksum says nothing about a file from another node, so the reader also checks that the postings agree with the documents.
  */
 import { Buffer } from 'node:buffer'
-import { ByteReader, MalformedBytes } from '../../base/byte-reader.ts'
-import { ByteWriter } from '../../base/byte-writer.ts'
-import { crc32 } from '../../base/checksum.ts'
+import { ByteReader, MalformedBytes } from '../../../base/byte-reader.ts'
+import { ByteWriter } from '../../../base/byte-writer.ts'
+import { crc32 } from '../../../base/checksum.ts'
 import { NONE } from './document-rows.ts'
 import type { Postings } from './posting-lists.ts'
 import { HASH_WORDS } from './text-hashes.ts'

@@ -1,7 +1,7 @@
 /** A cell is one stored value outside a column. A few rows cost less as cells, because each column allocates typed arrays. */
 
 import { Buffer } from 'node:buffer'
-import { pooledArray } from '../../base/pooled-array.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import { setBits } from '../bitmap.ts'
 import { type Column, hasValue, kindOf, makeNumbers } from '../column.ts'
 import type { ColumnType } from '../column-buffer.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom } from '../../../sim/world/random.ts'
+import { createSimRandom } from '../../../../sim/world/random.ts'
 import { ByteBlocks } from './byte-blocks.ts'
 
 test('a range keeps its bytes while it grows at both ends and is freed from the front', () => {

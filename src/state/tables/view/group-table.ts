@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { toWideJson } from '../../base/json/wide-json.ts'
+import { toWideJson } from '../../../base/json/wide-json.ts'
 import { type Column, hasValue } from '../column.ts'
 import { compilePath } from '../filter/compile-operands.ts'
 import { findJson, type JsonPath, skipJson } from '../filter/read-json.ts'

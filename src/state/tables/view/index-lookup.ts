@@ -4,7 +4,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { pooledArray } from '../../base/pooled-array.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import { hasBit, rowsOfBits } from '../bitmap.ts'
 import type { Box, RowsWithTerms } from '../scalar-index/restriction.ts'
 import type { ScalarIndex } from '../scalar-index/scalar-index.ts'

@@ -2,7 +2,7 @@
  * Finds the lowest primary keys above a given one in the stored records of a shard, without a view. Its memory depends only on the
  * number of keys wanted: whenever it has too many, it drops the highest, and ignores such keys from then on.
  */
-import { utf8ToBytes } from '../../base/bytes.ts'
+import { utf8ToBytes } from '../../../base/bytes.ts'
 import type { Rows } from '../column.ts'
 import { gatherRows } from '../gather-rows.ts'
 import { plainBatches, type StoredBatch } from '../record-batch.ts'

@@ -5,7 +5,7 @@
  * Failure model: values stay in memory until a write succeeds. A failed read or a checksum mismatch is reported to the storage and
  * throws a corruption error, so no caller sees a corrupt value.
  */
-import { crc32OfRange } from '../../base/checksum.ts'
+import { crc32OfRange } from '../../../base/checksum.ts'
 import { reportCorruption, type SpillFile, type VectorStorage } from '../distance/vector-storage.ts'
 import type { TextColumn } from '../text/inverted-index.ts'
 import { withCapacity } from '../text/with-capacity.ts'

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
-import { utf8ToBytes } from '../../base/bytes.ts'
+import { utf8ToBytes } from '../../../base/bytes.ts'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import { compilePath } from '../filter/compile-operands.ts'
 import {

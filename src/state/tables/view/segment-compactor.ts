@@ -3,7 +3,7 @@
  *
  * Failure model: a schema change, a full disk or a corrupt file discards the copy, and the original remains.
  */
-import { isCorruption } from '../../base/errors/errors.ts'
+import { isCorruption } from '../../../base/errors/errors.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
 import type { MemoryCheck } from '../scalar-index/scalar-index.ts'
 import type { Schema } from '../schema.ts'

@@ -5,7 +5,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { pooledArray } from '../../base/pooled-array.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import { clearBit, intersect, rowsOfBits, setBits } from '../bitmap.ts'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'

@@ -7,7 +7,7 @@ import {
   makeField,
   tableOf,
   type Value,
-} from '../../../test/support/collections/arbitrary-rows.ts'
+} from '../../../../test/support/collections/arbitrary-rows.ts'
 import type { Rows } from '../column.ts'
 import { VectorArena } from '../distance/vector-arena.ts'
 import { compileFilter } from '../filter/parse-filter.ts'

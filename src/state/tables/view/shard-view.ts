@@ -6,7 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { isCorruption } from '../../base/errors/errors.ts'
+import { isCorruption } from '../../../base/errors/errors.ts'
 import { rowsOfBits, setBits } from '../bitmap.ts'
 import type { Column, Rows } from '../column.ts'
 import type { VectorArena } from '../distance/vector-arena.ts'

@@ -1,6 +1,6 @@
 /** Keeps the first `limit` of the offered rows, in memory proportional to the limit. */
 
-import { pooledArray } from '../../base/pooled-array.ts'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import type { Column } from '../column.ts'
 import { BLOCK_ROWS } from '../filter/blocks.ts'
 import type { Task } from '../task.ts'

@@ -21,7 +21,7 @@ import fc from 'fast-check'
 import { parquetWriteBuffer } from 'hyparquet-writer'
 import { importContent } from '../../../../test/support/import/read-file.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
-import { stringifyExactJson } from '../../../collections/values/exact-json.ts'
+import { stringifyExactJson } from '../../../state/tables/values/exact-json.ts'
 
 const SEED = Number(process.env['SEED'] ?? 20_260_131)
 const RUNS = Number(process.env['RUNS'] ?? 120)

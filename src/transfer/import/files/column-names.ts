@@ -1,7 +1,7 @@
 /** How the columns of a file relate to field names. */
 
-import { NAME_CHARS_MAX } from '../../../collections/request/schema-rules.ts'
-import { DYNAMIC_FIELD_NAME } from '../../../collections/schema.ts'
+import { NAME_CHARS_MAX } from '../../../state/tables/request/schema-rules.ts'
+import { DYNAMIC_FIELD_NAME } from '../../../state/tables/schema.ts'
 
 export type NamingOptions = {
   readonly rename: ReadonlyMap<string, string>

@@ -1,9 +1,9 @@
 /** Summarises the values of one column, and derives the narrowest type that stores every value without loss. */
 import { Buffer } from 'node:buffer'
 import { isTypedArray } from 'node:util/types'
-import { DataType } from '../../../collections/schema.ts'
-import { showValue } from '../../../collections/values/bad-value.ts'
-import { isJsonObject } from '../../../collections/values/exact-json.ts'
+import { DataType } from '../../../state/tables/schema.ts'
+import { showValue } from '../../../state/tables/values/bad-value.ts'
+import { isJsonObject } from '../../../state/tables/values/exact-json.ts'
 import { Decimal, mayBeGrouped, survivesDouble } from '../readers/numbers.ts'
 import { type ColumnType, EMPTY_TEXT, type FileReader } from '../readers/reader.ts'
 import { textOrBytes } from '../readers/typed-values.ts'

@@ -1,8 +1,8 @@
 /** Parses the spellings of dates, arrays and bytes that are unambiguous only because the field declares its type. */
 import { Buffer } from 'node:buffer'
-import { expected } from '../../../collections/values/bad-value.ts'
-import { fromBase64, toBase64 } from '../../../collections/values/bytes-fields.ts'
-import { formatTimestamp, isTimestamp, parseTimestamp } from '../../../collections/values/timestamps.ts'
+import { expected } from '../../../state/tables/values/bad-value.ts'
+import { fromBase64, toBase64 } from '../../../state/tables/values/bytes-fields.ts'
+import { formatTimestamp, isTimestamp, parseTimestamp } from '../../../state/tables/values/timestamps.ts'
 
 const MONTHS = 'january february march april may june july august september october november december'.split(
   ' ',

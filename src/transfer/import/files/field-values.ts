@@ -3,12 +3,12 @@
  * `BadValue`.
  */
 import { isTypedArray } from 'node:util/types'
-import { DataType, type Field, isVector } from '../../../collections/schema.ts'
-import { typeName } from '../../../collections/type-names.ts'
-import { BadValue, showValue } from '../../../collections/values/bad-value.ts'
-import { fromMilvusField } from '../../../collections/values/bytes-fields.ts'
-import { formatTimestamp, lacksOffset, parseTimestamp } from '../../../collections/values/timestamps.ts'
 import { fieldProblem } from '../../../milvus/json/column-builder.ts'
+import { DataType, type Field, isVector } from '../../../state/tables/schema.ts'
+import { typeName } from '../../../state/tables/type-names.ts'
+import { BadValue, showValue } from '../../../state/tables/values/bad-value.ts'
+import { fromMilvusField } from '../../../state/tables/values/bytes-fields.ts'
+import { formatTimestamp, lacksOffset, parseTimestamp } from '../../../state/tables/values/timestamps.ts'
 import { Decimal, mayBeGrouped, survivesDouble } from '../readers/numbers.ts'
 import { EMPTY_TEXT, type FileReader } from '../readers/reader.ts'
 import { textOrBytes } from '../readers/typed-values.ts'

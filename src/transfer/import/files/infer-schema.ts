@@ -3,8 +3,10 @@
  * report the exceptions.
  */
 
-import { metricsOf } from '../../../collections/catalog/index-types.ts'
-import { makeDynamicField } from '../../../collections/request/schema-rules.ts'
+import { typeNamed } from '../../../milvus/data-types.ts'
+import { encodeSchema } from '../../../milvus/schema-codec.ts'
+import { metricsOf } from '../../../state/tables/catalog/index-types.ts'
+import { makeDynamicField } from '../../../state/tables/request/schema-rules.ts'
 import {
   COLUMN_HINT,
   DataType,
@@ -15,11 +17,9 @@ import {
   isVector,
   MICROSECONDS_HINT,
   VALUE_BYTES_MAX,
-} from '../../../collections/schema.ts'
-import { typeName } from '../../../collections/type-names.ts'
-import { showValue } from '../../../collections/values/bad-value.ts'
-import { typeNamed } from '../../../milvus/data-types.ts'
-import { encodeSchema } from '../../../milvus/schema-codec.ts'
+} from '../../../state/tables/schema.ts'
+import { typeName } from '../../../state/tables/type-names.ts'
+import { showValue } from '../../../state/tables/values/bad-value.ts'
 import type { ReadOptions } from '../readers/open-file.ts'
 import type { ColumnType } from '../readers/reader.ts'
 import { type Definition, invalidInput } from '../source.ts'

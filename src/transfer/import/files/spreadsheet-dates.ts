@@ -1,6 +1,6 @@
 /** Reads the dates whose meaning depends on the locale or the workbook that wrote them, as `--date-format` directs. */
-import { BadValue, expected, showValue } from '../../../collections/values/bad-value.ts'
-import { formatTimestamp, isTimestamp, parseTimestamp } from '../../../collections/values/timestamps.ts'
+import { BadValue, expected, showValue } from '../../../state/tables/values/bad-value.ts'
+import { formatTimestamp, isTimestamp, parseTimestamp } from '../../../state/tables/values/timestamps.ts'
 import { toIsoDate } from './declared-text.ts'
 
 const LOCAL_DAY = /^(\d\d?)([-/.]) ?(\d\d?)\2 ?(\d{4}|\d\d)(?!\d)/

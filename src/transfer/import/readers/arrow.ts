@@ -14,8 +14,8 @@ import {
   type Schema,
   Vector,
 } from 'apache-arrow'
-import { DataType } from '../../../collections/schema.ts'
 import { typeNamed } from '../../../milvus/data-types.ts'
+import { DataType } from '../../../state/tables/schema.ts'
 import { scaledDecimal } from './numbers.ts'
 import {
   BLOCK_BYTES,

@@ -2,7 +2,7 @@
  * Finds the rows of a JSON file. JSON Lines, an array of objects, `{"rows": [...]}` and a sequence of indented objects are
  * streamed. The other layouts of pandas' `to_json` are parsed whole.
  */
-import { isJsonObject } from '../../../collections/values/exact-json.ts'
+import { isJsonObject } from '../../../state/tables/values/exact-json.ts'
 import { invalidInput } from '../source.ts'
 import { createRowParser, readJsonLines } from './json-lines.ts'
 import { findStringEnd, parseJson } from './json-parser.ts'

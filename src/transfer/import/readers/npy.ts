@@ -1,8 +1,8 @@
 /** Reads a two-dimensional NumPy array as the columns `row` and `vector`. */
 import { Buffer } from 'node:buffer'
 import { type FileHandle, open } from 'node:fs/promises'
-import { DataType } from '../../../collections/schema.ts'
-import { float16Value } from '../../../collections/values/vector-values.ts'
+import { DataType } from '../../../state/tables/schema.ts'
+import { float16Value } from '../../../state/tables/values/vector-values.ts'
 import { invalidInput } from '../source.ts'
 import { BLOCK_BYTES, BLOCK_ROWS_MAX, type FileReader, type RowBlock } from './reader.ts'
 import { readView, rowsOfColumns } from './typed-values.ts'

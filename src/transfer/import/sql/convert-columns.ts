@@ -5,11 +5,11 @@
  * Failure model: a value that does not convert fails the import before any table is created.
  */
 import { Buffer, isUtf8 } from 'node:buffer'
-import { makeDynamicField } from '../../../collections/request/schema-rules.ts'
-import { DataType, type Field } from '../../../collections/schema.ts'
-import { BadValue, expected, showValue } from '../../../collections/values/bad-value.ts'
-import { NUMBER_TEXT, type Scalar } from '../../../collections/values/scalar-values.ts'
-import { isTimestamp, parseTimestamp } from '../../../collections/values/timestamps.ts'
+import { makeDynamicField } from '../../../state/tables/request/schema-rules.ts'
+import { DataType, type Field } from '../../../state/tables/schema.ts'
+import { BadValue, expected, showValue } from '../../../state/tables/values/bad-value.ts'
+import { NUMBER_TEXT, type Scalar } from '../../../state/tables/values/scalar-values.ts'
+import { isTimestamp, parseTimestamp } from '../../../state/tables/values/timestamps.ts'
 import { parseBoolean } from '../files/cells.ts'
 import { toIsoDate } from '../files/declared-text.ts'
 import { survivesDouble } from '../readers/numbers.ts'

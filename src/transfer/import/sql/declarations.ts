@@ -1,7 +1,7 @@
 /** Prints the TypeScript that opens the imported tables. */
 import { inspect } from 'node:util'
 import { showJson } from '../../../api/browse/display.ts'
-import type { DeclaredReference } from '../../../collections/catalog/references.ts'
+import type { DeclaredReference } from '../../../state/tables/catalog/references.ts'
 
 const LINE_CHARS = 100
 

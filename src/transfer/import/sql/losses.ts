@@ -1,7 +1,7 @@
 /** Refuses an import that would change a value or lose a rule, unless the command's flags decide each such difference. */
 import { showText } from '../../../base/display/show-bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { quoteForShell } from '../../target/settings.ts'
+import { quoteForShell } from '../../../cli-support/target/settings.ts'
 import { isLoss, type Loss, type Note, summaryLine } from './notes.ts'
 
 type Decided = {

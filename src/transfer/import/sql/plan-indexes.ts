@@ -1,10 +1,10 @@
 /** Translates the indexes of a SQL table, both for the Milvus API and as options of `tables.create()`. */
 
-import { checkColumns, propertyOfIndex } from '../../../collections/catalog/compound-indexes.ts'
-import { UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
-import { type DeclaredOptions, joinOptions } from '../../../collections/catalog/unique-declarations.ts'
-import { DataType, type Field, isComparable, isVector } from '../../../collections/schema.ts'
 import type { KeyValue } from '../../../milvus/messages.ts'
+import { checkColumns, propertyOfIndex } from '../../../state/tables/catalog/compound-indexes.ts'
+import { UNIQUE_PROPERTY } from '../../../state/tables/catalog/constraints.ts'
+import { type DeclaredOptions, joinOptions } from '../../../state/tables/catalog/unique-declarations.ts'
+import { DataType, type Field, isComparable, isVector } from '../../../state/tables/schema.ts'
 import type { IndexDefinition } from '../source.ts'
 import type { Note } from './notes.ts'
 import type { SqlTable } from './sql-database.ts'

@@ -1,6 +1,6 @@
 /** Chooses the IDs of a table's rows. Wherever the source has distinct integer IDs, they stay the IDs. */
 
-import { AUTO_ID_MIN_LIMIT } from '../../../collections/catalog/key-floor.ts'
+import { AUTO_ID_MIN_LIMIT } from '../../../state/tables/catalog/key-floor.ts'
 import type { Note } from './notes.ts'
 import { type Mapped, quoteName, type SqlDatabase, type SqlTable } from './sql-database.ts'
 

@@ -2,10 +2,11 @@
  * Translates foreign keys into references, which the node enforces. The import may have renamed, converted or omitted the columns
  * of a key, and the source may have rows that violate it. Each key that cannot be kept gets a note that says why.
  */
-import { UNIQUE_PROPERTY } from '../../../collections/catalog/constraints.ts'
-import { type DeclaredReference, isCleared } from '../../../collections/catalog/references.ts'
-import { DataType, type Field, isComparable } from '../../../collections/schema.ts'
-import { rowsText } from '../../progress-bar.ts'
+
+import { rowsText } from '../../../cli-support/progress-bar.ts'
+import { UNIQUE_PROPERTY } from '../../../state/tables/catalog/constraints.ts'
+import { type DeclaredReference, isCleared } from '../../../state/tables/catalog/references.ts'
+import { DataType, type Field, isComparable } from '../../../state/tables/schema.ts'
 import type { Note } from './notes.ts'
 import type { TablePlan } from './plan-table.ts'
 import { type ForeignKey, quoteName, type SqlDatabase } from './sql-database.ts'

@@ -3,11 +3,11 @@
  * imported fields can express it, and if the table's rows obey it. Any other keeps the note that names the loss.
  */
 import { Buffer } from 'node:buffer'
-import { parseRule } from '../../../collections/catalog/unique-declarations.ts'
-import { RequestError } from '../../../collections/request/request-error.ts'
-import type { Field } from '../../../collections/schema.ts'
-import { showValue } from '../../../collections/values/bad-value.ts'
-import { foldCase } from '../../../collections/values/case-folding.ts'
+import { parseRule } from '../../../state/tables/catalog/unique-declarations.ts'
+import { RequestError } from '../../../state/tables/request/request-error.ts'
+import type { Field } from '../../../state/tables/schema.ts'
+import { showValue } from '../../../state/tables/values/bad-value.ts'
+import { foldCase } from '../../../state/tables/values/case-folding.ts'
 import { TEXT_FIELD } from './convert-columns.ts'
 import { findDuplicate } from './duplicate-keys.ts'
 import type { Note } from './notes.ts'

@@ -1,10 +1,10 @@
 /** Maps SQLite's columns to field types. A column can hold any value, so its declared type only orders the candidates. */
 import { Buffer } from 'node:buffer'
-import { DataType, type Field, isVector } from '../../../collections/schema.ts'
-import { expected } from '../../../collections/values/bad-value.ts'
-import { type Scalar, toScalar } from '../../../collections/values/scalar-values.ts'
-import { parseTimestamp } from '../../../collections/values/timestamps.ts'
-import { vectorToBytes } from '../../../collections/values/vector-values.ts'
+import { DataType, type Field, isVector } from '../../../state/tables/schema.ts'
+import { expected } from '../../../state/tables/values/bad-value.ts'
+import { type Scalar, toScalar } from '../../../state/tables/values/scalar-values.ts'
+import { parseTimestamp } from '../../../state/tables/values/timestamps.ts'
+import { vectorToBytes } from '../../../state/tables/values/vector-values.ts'
 import { holdsStructure, parseBoolean, parseEmbedded } from '../files/cells.ts'
 import { toIsoDate } from '../files/declared-text.ts'
 import {

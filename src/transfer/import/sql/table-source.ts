@@ -1,9 +1,9 @@
 /** A SQL table as an import source. It always starts at its first row, because a later run would read another snapshot. */
 import { Buffer } from 'node:buffer'
-import { DataType, type Field, primaryKeyOf } from '../../../collections/schema.ts'
-import { toBase64 } from '../../../collections/values/bytes-fields.ts'
 import { columnMessage, sizeOfValues, writableFields } from '../../../milvus/json/column-builder.ts'
 import type { FieldDataMessage } from '../../../milvus/messages.ts'
+import { DataType, type Field, primaryKeyOf } from '../../../state/tables/schema.ts'
+import { toBase64 } from '../../../state/tables/values/bytes-fields.ts'
 import { BATCH_BYTES, type Batch, type Source } from '../source.ts'
 import { readRows } from './convert-columns.ts'
 import type { TablePlan } from './plan-table.ts'

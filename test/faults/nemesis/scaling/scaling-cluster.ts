@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { takeFreePorts } from '../../../../src/cli/demo/free-ports.ts'
+import { takeFreePorts } from '../../../../src/drills/demo/free-ports.ts'
 import { type Endpoint, NodeProcess } from '../node-process.ts'
 import { connectResp, ReplyError } from '../resp-connection.ts'
 

@@ -1,5 +1,5 @@
 /** The interface that a kind of job, such as a restore, implements for the job runner. */
-import type { Job, JobUpdate } from '../../../collections/jobs/job.ts'
+import type { Job, JobUpdate } from '../../../../state/tables/jobs/job.ts'
 
 export type Task = {
   /** The task's share of the job's progress, in any unit. Must be positive. */

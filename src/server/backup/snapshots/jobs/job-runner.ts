@@ -4,10 +4,10 @@
  *
  * Failure model: a task that fails permanently fails its job. If a worker is aborted, the next worker resumes the job.
  */
-import { storageError } from '../../../base/errors/errors.ts'
-import { isActive, type Job } from '../../../collections/jobs/job.ts'
-import type { Clock } from '../../../env/clock.ts'
-import type { Logger } from '../../../env/logger.ts'
+import { storageError } from '../../../../base/errors/errors.ts'
+import type { Clock } from '../../../../env/clock.ts'
+import type { Logger } from '../../../../env/logger.ts'
+import { isActive, type Job } from '../../../../state/tables/jobs/job.ts'
 import type { JobKind } from './job-kind.ts'
 import { JobWorker } from './job-worker.ts'
 import { describeFailure, retryTask } from './retry-task.ts'

@@ -1,5 +1,5 @@
 /** Runs the unfinished tasks of one claimed job, reports their states, and publishes the result. Rejects if a task fails. */
-import type { Job, Lane } from '../../../collections/jobs/job.ts'
+import type { Job, Lane } from '../../../../state/tables/jobs/job.ts'
 import type { JobKind, JobPlan, Task } from './job-kind.ts'
 import { type RetryContext, retryTask } from './retry-task.ts'
 

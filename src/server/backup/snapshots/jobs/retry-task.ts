@@ -1,8 +1,8 @@
 /** The retry policy of background tasks, which must be idempotent. */
-import { backoff } from '../../../base/backoff.ts'
-import type { ErrorName } from '../../../base/errors/error-catalogue.ts'
-import { type StorageError, toStorageError } from '../../../base/errors/errors.ts'
-import type { Clock } from '../../../env/clock.ts'
+import { backoff } from '../../../../base/backoff.ts'
+import type { ErrorName } from '../../../../base/errors/error-catalogue.ts'
+import { type StorageError, toStorageError } from '../../../../base/errors/errors.ts'
+import type { Clock } from '../../../../env/clock.ts'
 import { pause } from './workers.ts'
 
 const TASK_RETRIES = 3

@@ -3,10 +3,10 @@
  *
  * Failure model: an activity that rejects is logged, and starts again after a backoff if it is still wanted.
  */
-import { backoff } from '../../../base/backoff.ts'
-import { storageError } from '../../../base/errors/errors.ts'
-import type { Clock } from '../../../env/clock.ts'
-import type { Logger } from '../../../env/logger.ts'
+import { backoff } from '../../../../base/backoff.ts'
+import { storageError } from '../../../../base/errors/errors.ts'
+import type { Clock } from '../../../../env/clock.ts'
+import type { Logger } from '../../../../env/logger.ts'
 
 export type Activity = (signal: AbortSignal) => Promise<unknown>
 

@@ -3,8 +3,16 @@
  *
  * Failure model: a restore is one atomic change. It fails as a whole if any of its users, roles or groups exists.
  */
-import { formatCredentials, parseCredentials } from '../../../../auth/credentials.ts'
-import type { AccessEdit } from '../../../../auth/edits.ts'
+
+import {
+  decodeGrantV1,
+  type Entity,
+  encodeGrant,
+  type GrantEntity,
+  nameIn,
+} from '../../../../milvus/rbac/grant-codec.ts'
+import { formatCredentials, parseCredentials } from '../../../../state/auth/credentials.ts'
+import type { AccessEdit } from '../../../../state/auth/edits.ts'
 import {
   ACCESS_LIMITS,
   type AccessState,
@@ -16,16 +24,9 @@ import {
   type PrivilegeGroup,
   PUBLIC_ROLE,
   type Role,
-} from '../../../../auth/model.ts'
-import { RequestError } from '../../../../collections/request/request-error.ts'
-import {
-  decodeGrantV1,
-  type Entity,
-  encodeGrant,
-  type GrantEntity,
-  nameIn,
-} from '../../../../milvus/rbac/grant-codec.ts'
-import type { Call } from '../../service/call.ts'
+} from '../../../../state/auth/model.ts'
+import { RequestError } from '../../../../state/tables/request/request-error.ts'
+import type { Call } from '../../../tables/service/call.ts'
 import { type Method, OK } from '../method.ts'
 import { changeAccess, checkEntityName } from './change-access.ts'
 import { decodeGroup, encodeGroup, type GroupMessage } from './group-methods.ts'

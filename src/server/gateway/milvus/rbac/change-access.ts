@@ -1,13 +1,20 @@
 /** Shared by the RBAC methods: proposing a change, and the rule that users grant and revoke only privileges that they hold. */
-import type { AccessEdit } from '../../../../auth/edits.ts'
-import { type AccessState, ADMIN_ROLE, findNamed, type Grant, type Role } from '../../../../auth/model.ts'
+
+import { Rights, rightsOf } from '../../../../milvus/rbac/rights.ts'
+import type { AccessEdit } from '../../../../state/auth/edits.ts'
+import {
+  type AccessState,
+  ADMIN_ROLE,
+  findNamed,
+  type Grant,
+  type Role,
+} from '../../../../state/auth/model.ts'
 import {
   type FailureKind,
   PermissionDenied,
   RequestError,
-} from '../../../../collections/request/request-error.ts'
-import { Rights, rightsOf } from '../../../../milvus/rbac/rights.ts'
-import type { Call } from '../../service/call.ts'
+} from '../../../../state/tables/request/request-error.ts'
+import type { Call } from '../../../tables/service/call.ts'
 import { OK } from '../method.ts'
 
 /**

@@ -1,14 +1,5 @@
 /** Milvus' methods for roles, their members and their grants. */
-import {
-  type AccessState,
-  ADMIN_ROLE,
-  findNamed,
-  type GrantScope,
-  isBuiltInUser,
-  isSameGrant,
-  PUBLIC_ROLE,
-} from '../../../../auth/model.ts'
-import { RequestError } from '../../../../collections/request/request-error.ts'
+
 import {
   decodeGrantV1,
   decodeGrantV2,
@@ -20,7 +11,17 @@ import {
 } from '../../../../milvus/rbac/grant-codec.ts'
 import { ANY } from '../../../../milvus/rbac/privileges.ts'
 import { rightsOf } from '../../../../milvus/rbac/rights.ts'
-import { type Call, databaseOf, type OfCollection } from '../../service/call.ts'
+import {
+  type AccessState,
+  ADMIN_ROLE,
+  findNamed,
+  type GrantScope,
+  isBuiltInUser,
+  isSameGrant,
+  PUBLIC_ROLE,
+} from '../../../../state/auth/model.ts'
+import { RequestError } from '../../../../state/tables/request/request-error.ts'
+import { type Call, databaseOf, type OfCollection } from '../../../tables/service/call.ts'
 import { type Method, OK } from '../method.ts'
 import {
   changeAccess,

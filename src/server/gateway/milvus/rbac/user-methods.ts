@@ -1,6 +1,9 @@
 /** Milvus' methods for users. `root` is built in: it has the admin role and the node's password. */
 import { Buffer } from 'node:buffer'
-import { AccessRefused, type PasswordEdit, passwordDigest } from '../../../../auth/edits.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { Entity } from '../../../../milvus/rbac/grant-codec.ts'
+import { Rights } from '../../../../milvus/rbac/rights.ts'
+import { AccessRefused, type PasswordEdit, passwordDigest } from '../../../../state/auth/edits.ts'
 import {
   type AccessState,
   ADMIN_ROLE,
@@ -8,12 +11,9 @@ import {
   isBuiltInUser,
   ROOT_USER,
   type User,
-} from '../../../../auth/model.ts'
-import type { ByteString } from '../../../../base/bytes.ts'
-import { RequestError } from '../../../../collections/request/request-error.ts'
-import type { Entity } from '../../../../milvus/rbac/grant-codec.ts'
-import { Rights } from '../../../../milvus/rbac/rights.ts'
-import type { Call } from '../../service/call.ts'
+} from '../../../../state/auth/model.ts'
+import { RequestError } from '../../../../state/tables/request/request-error.ts'
+import type { Call } from '../../../tables/service/call.ts'
 import { type Method, OK } from '../method.ts'
 import { changeAccess, requireHeld } from './change-access.ts'
 

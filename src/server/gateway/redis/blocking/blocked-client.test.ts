@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import type { Reply } from '../../../kv/reply.ts'
-import { blockingRequestOf } from '../../../redis/blocking-request.ts'
-import { internalCommand } from '../../../redis/data-request.ts'
+import { blockingRequestOf } from '../../../../redis/blocking-request.ts'
+import { internalCommand } from '../../../../redis/data-request.ts'
+import type { Reply } from '../../../../state/keys/reply.ts'
 import { BlockedClient } from './blocked-client.ts'
 
 const NO_GROUP: Reply = { kind: 'error', text: 'NOGROUP' }

@@ -6,11 +6,15 @@
  * Failure model: an attempt that is under way always finishes, because it may have removed an element. An error from the
  * cluster ends the command.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import { WRONG_TYPE } from '../../../kv/errors.ts'
-import { isError, type Reply, type StatusReply } from '../../../kv/reply.ts'
-import { type BlockedCommand, type BlockingRequest, isEmptyReply } from '../../../redis/blocking-request.ts'
-import { internalCommand, type ParsedCommand } from '../../../redis/data-request.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import {
+  type BlockedCommand,
+  type BlockingRequest,
+  isEmptyReply,
+} from '../../../../redis/blocking-request.ts'
+import { internalCommand, type ParsedCommand } from '../../../../redis/data-request.ts'
+import { WRONG_TYPE } from '../../../../state/keys/errors.ts'
+import { isError, type Reply, type StatusReply } from '../../../../state/keys/reply.ts'
 import { probeData } from './probe-data.ts'
 
 export type BlockedClientHost = {

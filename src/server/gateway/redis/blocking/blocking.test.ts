@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../../sim/cluster/scenario.ts'
-import { connectScenarioClient, leaderOf, type PlainReply } from '../../../../sim/cluster/scenario-client.ts'
-import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
+import { startScenario } from '../../../../../sim/cluster/scenario.ts'
+import {
+  connectScenarioClient,
+  leaderOf,
+  type PlainReply,
+} from '../../../../../sim/cluster/scenario-client.ts'
+import type { SimNode } from '../../../../../sim/cluster/sim-node.ts'
 
 /** The time limit for a prompt wakeup. It is well below the interval at which a gateway polls the keys. */
 const PROMPT_MS = 100

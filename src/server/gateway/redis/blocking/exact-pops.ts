@@ -3,14 +3,14 @@
  * get it back. So each pop carries a session tag (docs/internals/formats/keyspace.md, "Sessions") and is repeated under it while
  * its outcome is unknown. Sessions migrate with their slots, so a repeat finds the stored reply in another group too.
  */
-import { redisErrorLine } from '../../../base/errors/error-edges.ts'
-import { storageError } from '../../../base/errors/errors.ts'
-import { type Clock, sleep } from '../../../env/clock.ts'
-import type { Random } from '../../../env/random.ts'
-import { WRONG_TYPE } from '../../../kv/errors.ts'
-import { isError, type Reply } from '../../../kv/reply.ts'
-import type { ParsedCommand } from '../../../redis/data-request.ts'
-import { GatewaySession } from '../../routing/gateway-session.ts'
+import { redisErrorLine } from '../../../../base/errors/error-edges.ts'
+import { storageError } from '../../../../base/errors/errors.ts'
+import { type Clock, sleep } from '../../../../env/clock.ts'
+import type { Random } from '../../../../env/random.ts'
+import type { ParsedCommand } from '../../../../redis/data-request.ts'
+import { WRONG_TYPE } from '../../../../state/keys/errors.ts'
+import { isError, type Reply } from '../../../../state/keys/reply.ts'
+import { GatewaySession } from '../../../routing/gateway-session.ts'
 
 type Execute = (command: ParsedCommand) => Promise<Reply>
 

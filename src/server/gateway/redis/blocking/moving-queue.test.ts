@@ -1,10 +1,14 @@
 /** Workers that block on a list while its slot moves between groups. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../../sim/cluster/scenario.ts'
-import { connectScenarioClient, leaderOf, type PlainReply } from '../../../../sim/cluster/scenario-client.ts'
-import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
-import { slotOf } from '../../../kv/slot.ts'
+import { startScenario } from '../../../../../sim/cluster/scenario.ts'
+import {
+  connectScenarioClient,
+  leaderOf,
+  type PlainReply,
+} from '../../../../../sim/cluster/scenario-client.ts'
+import type { SimNode } from '../../../../../sim/cluster/sim-node.ts'
+import { slotOf } from '../../../../state/keys/slot.ts'
 
 /** A key that belongs to the first of the two groups. */
 const QUEUE = 'b'

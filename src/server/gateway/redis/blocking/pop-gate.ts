@@ -5,11 +5,11 @@
  * log entry. So a pop of a key with blocked clients waits for the connection's earlier writes, and then for those clients.
  * Later commands of the connection wait behind it. Commands on keys without blocked clients pass at once.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import { commandKeys } from '../../../kv/command-keys.ts'
-import type { Reply, StatusReply } from '../../../kv/reply.ts'
-import { streamOptionsOf } from '../../../redis/blocking-request.ts'
-import { type DataRequest, internalCommand, type ParsedCommand } from '../../../redis/data-request.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { streamOptionsOf } from '../../../../redis/blocking-request.ts'
+import { type DataRequest, internalCommand, type ParsedCommand } from '../../../../redis/data-request.ts'
+import { commandKeys } from '../../../../state/keys/command-keys.ts'
+import type { Reply, StatusReply } from '../../../../state/keys/reply.ts'
 import type { BlockedClients, Contention } from './blocked-clients.ts'
 
 type Respond = (reply: Reply) => void

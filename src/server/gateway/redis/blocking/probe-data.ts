@@ -2,10 +2,10 @@
  * Checks whether a blocking command would find data, without taking any. The library waits this way and then sends the
  * command under its own request ID, so that neither an abort nor the loss of a gateway can lose an element.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import { isError, type MapReply, type Reply, type StatusReply } from '../../../kv/reply.ts'
-import { type BlockingRequest, isEmptyReply } from '../../../redis/blocking-request.ts'
-import { internalCommand, type ParsedCommand } from '../../../redis/data-request.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { type BlockingRequest, isEmptyReply } from '../../../../redis/blocking-request.ts'
+import { internalCommand, type ParsedCommand } from '../../../../redis/data-request.ts'
+import { isError, type MapReply, type Reply, type StatusReply } from '../../../../state/keys/reply.ts'
 
 type Execute = (command: ParsedCommand) => Promise<Reply>
 

@@ -6,11 +6,11 @@
  * ticket. Gateways renew their tickets and then check the keys, so a lost ticket or wakeup delays a client but never loses
  * data.
  */
-import { MalformedBytes } from '../../../base/byte-reader.ts'
-import type { ByteString } from '../../../base/bytes.ts'
-import type { ReplicaId } from '../../../base/ids.ts'
-import type { MachineEvent } from '../../../base/machine.ts'
-import type { Clock, Timer } from '../../../env/clock.ts'
+import { MalformedBytes } from '../../../../base/byte-reader.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { ReplicaId } from '../../../../base/ids.ts'
+import type { MachineEvent } from '../../../../base/machine.ts'
+import type { Clock, Timer } from '../../../../env/clock.ts'
 import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts'
 
 /** A ticket expires this long after the renewal interval that its gateway announced. */

@@ -1,7 +1,7 @@
 /** How long a publisher waits for the count of another member. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { ManualClock } from '../../../../test/support/replica-helpers.ts'
+import { ManualClock } from '../../../../../test/support/replica-helpers.ts'
 import type { GatewayPeers } from '../gateway-peers.ts'
 import { Broadcast } from './broadcast.ts'
 

@@ -7,9 +7,9 @@
  *
  * Failure model: at most once, in each publisher's order. A member that neither path reaches misses the batch.
  */
-import type { ReplicaId } from '../../../base/ids.ts'
-import type { Clock } from '../../../env/clock.ts'
-import type { Reply } from '../../../kv/reply.ts'
+import type { ReplicaId } from '../../../../base/ids.ts'
+import type { Clock } from '../../../../env/clock.ts'
+import type { Reply } from '../../../../state/keys/reply.ts'
 import { asList, asNumber, type GatewayPeers } from '../gateway-peers.ts'
 
 const MIB = 1024 * 1024

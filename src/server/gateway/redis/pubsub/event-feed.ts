@@ -7,13 +7,13 @@
  * source loses nothing. Failure model: at most once. Entries that a replica skips by installing a Raft snapshot are not
  * announced.
  */
-import type { GroupId, ReplicaId } from '../../../base/ids.ts'
-import type { Clock, Timer } from '../../../env/clock.ts'
-import type { Reply } from '../../../kv/reply.ts'
-import { messagesOfEvent } from '../../../redis/keyspace-notifications.ts'
-import type { RedisConfiguration } from '../../../redis/redis-configuration.ts'
-import type { Message, Subscriptions } from '../../../redis/subscriptions.ts'
-import type { AppliedEvents } from '../../../replica/apply/applier.ts'
+import type { GroupId, ReplicaId } from '../../../../base/ids.ts'
+import type { Clock, Timer } from '../../../../env/clock.ts'
+import { messagesOfEvent } from '../../../../redis/keyspace-notifications.ts'
+import type { RedisConfiguration } from '../../../../redis/redis-configuration.ts'
+import type { Message, Subscriptions } from '../../../../redis/subscriptions.ts'
+import type { AppliedEvents } from '../../../../replica/apply/applier.ts'
+import type { Reply } from '../../../../state/keys/reply.ts'
 import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts'
 import { decodeMessage, encodeMessage } from './message-bus.ts'
 

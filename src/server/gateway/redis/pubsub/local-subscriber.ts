@@ -1,8 +1,8 @@
 /** Subscribes a caller in the process, which has no connection. */
-import type { ByteString } from '../../../base/bytes.ts'
-import type { CancelSignal } from '../../../base/cancellation.ts'
-import type { ServerFacts } from '../../../redis/server-facts.ts'
-import type { Subscriber, SubscriptionKind } from '../../../redis/subscriptions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { CancelSignal } from '../../../../base/cancellation.ts'
+import type { ServerFacts } from '../../../../redis/server-facts.ts'
+import type { Subscriber, SubscriptionKind } from '../../../../redis/subscriptions.ts'
 
 export type LocalSubscription = {
   readonly kind: SubscriptionKind

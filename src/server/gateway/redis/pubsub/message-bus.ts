@@ -4,17 +4,17 @@
  *
  * Failure model: at most once, in each publisher's order. A member that is unreachable misses the message.
  */
-import { MalformedBytes } from '../../../base/byte-reader.ts'
-import type { ByteString } from '../../../base/bytes.ts'
-import { matchesGlob } from '../../../kv/keyspace/glob.ts'
-import type { ErrorReply, Reply } from '../../../kv/reply.ts'
-import type { RedisConfiguration } from '../../../redis/redis-configuration.ts'
+import { MalformedBytes } from '../../../../base/byte-reader.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { RedisConfiguration } from '../../../../redis/redis-configuration.ts'
 import {
   type Message,
   SUBSCRIPTION_KINDS,
   type SubscriptionKind,
   type Subscriptions,
-} from '../../../redis/subscriptions.ts'
+} from '../../../../redis/subscriptions.ts'
+import { matchesGlob } from '../../../../state/keys/keyspace/glob.ts'
+import type { ErrorReply, Reply } from '../../../../state/keys/reply.ts'
 import { asList, asText } from '../gateway-peers.ts'
 import { Broadcast, type BroadcastOptions } from './broadcast.ts'
 

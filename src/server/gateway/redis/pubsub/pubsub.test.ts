@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { startScenario } from '../../../../sim/cluster/scenario.ts'
-import { connectScenarioClient, leaderOf } from '../../../../sim/cluster/scenario-client.ts'
-import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
+import { startScenario } from '../../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../../../sim/cluster/scenario-client.ts'
+import type { SimNode } from '../../../../../sim/cluster/sim-node.ts'
 import {
   connectStubbed,
   createStubServer,
-} from '../../../../test/compatibility/differential/stub-connection.ts'
-import { REDIS_COMMANDS } from '../../../redis/redis-commands.ts'
+} from '../../../../../test/compatibility/differential/stub-connection.ts'
+import { REDIS_COMMANDS } from '../../../../redis/redis-commands.ts'
 
 /** Four nodes, so one has no replica of the data group. */
 async function begin() {

@@ -6,18 +6,18 @@
  *
  * Failure model: the last known counts are used for a peer that is slow to answer, and a disconnected peer is not counted.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import type { ReplicaId } from '../../../base/ids.ts'
-import type { Clock } from '../../../env/clock.ts'
-import { matchesGlob } from '../../../kv/keyspace/glob.ts'
-import type { ErrorReply, Reply } from '../../../kv/reply.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { ReplicaId } from '../../../../base/ids.ts'
+import type { Clock } from '../../../../env/clock.ts'
 import {
   type Message,
   type Receivers,
   SUBSCRIPTION_KINDS,
   type SubscriptionKind,
   type Subscriptions,
-} from '../../../redis/subscriptions.ts'
+} from '../../../../redis/subscriptions.ts'
+import { matchesGlob } from '../../../../state/keys/keyspace/glob.ts'
+import type { ErrorReply, Reply } from '../../../../state/keys/reply.ts'
 import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts'
 import { asKind } from './message-bus.ts'
 

@@ -5,9 +5,9 @@
  * Failure model: all caches are invalidated when a source is replaced, and every second for as long as some slot has
  * no source that was recently confirmed. See docs/internals/design/client-tracking.md.
  */
-import { type ReplicaId, SLOT_COUNT } from '../../../base/ids.ts'
-import type { GroupRecord } from '../../../cluster/catalog.ts'
-import type { Clock, Timer } from '../../../env/clock.ts'
+import { type ReplicaId, SLOT_COUNT } from '../../../../base/ids.ts'
+import type { Clock, Timer } from '../../../../env/clock.ts'
+import type { GroupRecord } from '../../../../state/cluster/catalog.ts'
 import type { GatewayPeers } from '../gateway-peers.ts'
 import { RemoteWatch } from './remote-watch.ts'
 import { type DataGroup, type OnChanges, ReplicaWatch } from './replica-watch.ts'

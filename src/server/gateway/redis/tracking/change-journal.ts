@@ -4,9 +4,9 @@
  *
  * Failure model: a gateway whose cursor is unknown or too old is told so, and invalidates everything.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import type { Clock, Timer } from '../../../env/clock.ts'
-import type { Reply } from '../../../kv/reply.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { Clock, Timer } from '../../../../env/clock.ts'
+import type { Reply } from '../../../../state/keys/reply.ts'
 import { asList, asNumber, asText, type GatewayPeers } from '../gateway-peers.ts'
 import { type DataGroup, ReplicaWatch } from './replica-watch.ts'
 

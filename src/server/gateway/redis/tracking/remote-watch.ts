@@ -1,6 +1,6 @@
 /** Follows the changed keys of a group through another node's journal (change-journal.ts). */
-import type { ReplicaId } from '../../../base/ids.ts'
-import type { Clock, Timer } from '../../../env/clock.ts'
+import type { ReplicaId } from '../../../../base/ids.ts'
+import type { Clock, Timer } from '../../../../env/clock.ts'
 import type { GatewayPeers } from '../gateway-peers.ts'
 import { type Cursor, decodeChanges } from './change-journal.ts'
 import type { OnChanges } from './replica-watch.ts'

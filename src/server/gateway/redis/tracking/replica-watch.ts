@@ -2,15 +2,15 @@
  * Reports the keys that a local replica changes, and keeps checking that the replica is up to date. Every change of a
  * key rewrites its key record, so the watch covers all commands, scripts and expiry.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import { SLOT_COUNT } from '../../../base/ids.ts'
-import type { Write } from '../../../base/machine.ts'
-import type { Clock } from '../../../env/clock.ts'
-import type { KvCommand } from '../../../kv/command.ts'
-import { isKeyRecord, keyOfKeyRecord, partitionOf } from '../../../kv/record-keys.ts'
-import type { Reply } from '../../../kv/reply.ts'
-import { scopeOf } from '../../../kv/slots/scope.ts'
-import type { Group } from '../../../replica/group/group.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { SLOT_COUNT } from '../../../../base/ids.ts'
+import type { Write } from '../../../../base/machine.ts'
+import type { Clock } from '../../../../env/clock.ts'
+import type { Group } from '../../../../replica/group/group.ts'
+import type { KvCommand } from '../../../../state/keys/command.ts'
+import { isKeyRecord, keyOfKeyRecord, partitionOf } from '../../../../state/keys/record-keys.ts'
+import type { Reply } from '../../../../state/keys/reply.ts'
+import { scopeOf } from '../../../../state/keys/slots/scope.ts'
 
 export type DataGroup = Group<KvCommand, Reply>
 /** `gap`: any key may have changed, as after a slot move or a Raft snapshot. */

@@ -1,11 +1,11 @@
 /** Client tracking on a simulated cluster: each way in which a change can reach a node, or fail to. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
-import { connectScenarioClient, leaderOf } from '../../../../sim/cluster/scenario-client.ts'
-import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
-import { slotOf } from '../../../kv/slot.ts'
-import { CHANGE_PROOFS } from '../../../redis/tracking/own-writes.ts'
+import { type Scenario, startScenario } from '../../../../../sim/cluster/scenario.ts'
+import { connectScenarioClient, leaderOf } from '../../../../../sim/cluster/scenario-client.ts'
+import type { SimNode } from '../../../../../sim/cluster/sim-node.ts'
+import { CHANGE_PROOFS } from '../../../../redis/tracking/own-writes.ts'
+import { slotOf } from '../../../../state/keys/slot.ts'
 import { GatewayPeers } from '../gateway-peers.ts'
 
 const ALL = '(all)'

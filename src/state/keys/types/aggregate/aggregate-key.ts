@@ -1,5 +1,5 @@
 /** The key record of an aggregate during one command: type check, version, expiry, saving and notifications. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { WRONG_TYPE } from '../../errors.ts'
 import {
   type AggregateRecord,

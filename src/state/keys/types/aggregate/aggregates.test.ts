@@ -6,8 +6,8 @@ import {
   type KvClient,
   showReply,
   TEST_START_MS,
-} from '../../../../test/support/kv-client.ts'
-import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
+} from '../../../../../test/support/kv-client.ts'
+import { checkKeyRecords } from '../../../../../test/support/kv-invariants.ts'
 import { kvCommands } from '../../command-table.ts'
 import { RecordReplay } from '../../replay/replay-records.ts'
 import type { Reply } from '../../reply.ts'

@@ -1,5 +1,5 @@
 /** Argument parsers of the aggregate commands. They fail with the error texts of Redis. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import { type ErrorReply, error } from '../../reply.ts'

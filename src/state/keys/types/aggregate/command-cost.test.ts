@@ -1,8 +1,8 @@
 /** Bounds on the fetches, work and reply size of aggregate commands with many keys or repetitions. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createKvClient, type KvClient, showReply } from '../../../../test/support/kv-client.ts'
-import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
+import { createKvClient, type KvClient, showReply } from '../../../../../test/support/kv-client.ts'
+import { checkKeyRecords } from '../../../../../test/support/kv-invariants.ts'
 
 type Words = readonly string[]
 

@@ -1,6 +1,6 @@
 /** Copies an aggregate with all its records to another key, under a new version. */
-import type { ByteString } from '../../../base/bytes.ts'
-import type { KeyValue } from '../../../base/machine.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { KeyValue } from '../../../../base/machine.ts'
 import {
   type AggregateType,
   makeAggregateRecord,

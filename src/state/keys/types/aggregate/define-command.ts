@@ -1,6 +1,6 @@
 /** Compact command table rows for the data types. */
 
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import type { CommandDocs, CommandFlag, CommandInfo, KeyPositions } from '../../command-info.ts'
 import type { KvCommandSpec, KvExecutor } from '../../command-spec.ts'
 import { parseInteger } from '../../numbers/integers.ts'

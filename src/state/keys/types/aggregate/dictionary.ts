@@ -8,9 +8,9 @@
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
-import type { KeyValue } from '../../../base/machine.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
+import type { KeyValue } from '../../../../base/machine.ts'
 import { readBatch } from '../../read-batch.ts'
 import { makeMember, memberExpireMs, memberValue, NO_EXPIRY } from '../../record.ts'
 import { MEMBER_POSITION_END, memberKey, memberPrefix, memberRange } from '../../record-keys.ts'

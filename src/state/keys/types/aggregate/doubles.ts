@@ -1,6 +1,6 @@
 /** Doubles as Redis 7.2 parses and prints them. */
-import type { ByteString } from '../../../base/bytes.ts'
-import { formatDouble } from '../../../base/display/format-double.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { formatDouble } from '../../../../base/display/format-double.ts'
 import type { DoubleReply } from '../../reply.ts'
 
 const DECIMAL = /^[+-]?(\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i

@@ -4,7 +4,7 @@
  * An expired field stays stored until maintenance deletes it, and commands skip it meanwhile. The tree gives the number of
  * such fields in O(log N), and the order in which to delete them.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { type FieldExpiryRecord, NO_EXPIRY } from '../../record.ts'
 import { expiryTreeVersion, memberPrefix, readU64, u64Bytes } from '../../record-keys.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -1,6 +1,6 @@
 /** Bounds on the work that one aggregate command does without yielding to the event loop. */
-import type { ByteString } from '../../../base/bytes.ts'
-import { COMMAND_READ_BYTES_MAX } from '../../../base/machine.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { COMMAND_READ_BYTES_MAX } from '../../../../base/machine.ts'
 import { STRING_TOO_LONG } from '../../errors.ts'
 import { error, type Reply } from '../../reply.ts'
 import { replyBytes } from '../../reply-size.ts'

@@ -1,6 +1,6 @@
 /** Ranges over member records, which are ordered by the hash of their field: scans and random samples. */
-import type { ByteString } from '../../../base/bytes.ts'
-import type { KeyRange, KeyValue } from '../../../base/machine.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import type { KeyRange, KeyValue } from '../../../../base/machine.ts'
 import { INVALID_CURSOR } from '../../errors.ts'
 import { matchesGlob } from '../../keyspace/glob.ts'
 import { parseCursor, parseScanOptions, readPositions } from '../../keyspace/scan.ts'

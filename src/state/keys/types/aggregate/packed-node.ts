@@ -6,7 +6,7 @@
  * number of elements in the subtree. In an ordered tree, `separator` is a lower bound on those elements.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { readU32, readU64, u32Bytes, u64Bytes } from '../../record-keys.ts'
 import { LONG, LONG_PREFIX_BYTES, pack, packOne } from './packing.ts'
 

@@ -1,6 +1,6 @@
 /** A sequence of byte strings in one string. Each has a length prefix: one byte below 255, otherwise 0xff and a u32. */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { readU32, u32Bytes } from '../../record-keys.ts'
 
 export const LONG = 0xff

@@ -3,7 +3,7 @@
  * The format is in docs/internals/formats/keyspace.md, "Trees".
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { makeMember, memberValue } from '../../record.ts'
 import { garbagePageKey, pageKey, readU64, u64Bytes } from '../../record-keys.ts'
 import type { AggregateKey } from './aggregate-key.ts'

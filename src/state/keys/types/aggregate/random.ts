@@ -1,5 +1,5 @@
 /** Random choices of aggregate commands. They derive from the command's seed, so all replicas agree. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import { error } from '../../reply.ts'

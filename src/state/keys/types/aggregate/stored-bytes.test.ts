@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
 import { test } from 'node:test'
-import { createSimRandom, type SimRandom } from '../../../../sim/world/random.ts'
-import { createKvClient } from '../../../../test/support/kv-client.ts'
+import { createSimRandom, type SimRandom } from '../../../../../sim/world/random.ts'
+import { createKvClient } from '../../../../../test/support/kv-client.ts'
 
 const STEPS = 500
 /** Value lengths around the limits of short fields, length prefixes, pages and inline roots. */

@@ -2,7 +2,7 @@
  * Size limits, searching and splitting of single tree nodes. The limits affect the stored bytes, so they are part of the
  * format.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { nodeOf, SEPARATOR_AT, type TreeNode } from './packed-node.ts'
 import { packedLength } from './packing.ts'
 

@@ -1,9 +1,9 @@
 /** Compares the tree with a plain array, through the commands that use it, with every record fetched on demand. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { createSimRandom } from '../../../../sim/world/random.ts'
-import { createKvClient, type KvClient } from '../../../../test/support/kv-client.ts'
-import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
+import { createSimRandom } from '../../../../../sim/world/random.ts'
+import { createKvClient, type KvClient } from '../../../../../test/support/kv-client.ts'
+import { checkKeyRecords } from '../../../../../test/support/kv-invariants.ts'
 
 /** Large enough for trees of three levels with a few thousand elements. */
 const PADDING = 'x'.repeat(400)

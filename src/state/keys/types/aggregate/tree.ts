@@ -5,7 +5,7 @@
  * of its subtree, which gives O(log N) access by rank. An ordered tree is also searchable by key. All reads are point
  * reads, which the replica caches and prefetches.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { memberValue } from '../../record.ts'
 import type { Reply } from '../../reply.ts'
 import { answerInParts, isLongRead, walkKeys } from '../../whole-range.ts'

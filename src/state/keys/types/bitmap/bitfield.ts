@@ -1,5 +1,5 @@
 /** BITFIELD and BITFIELD_RO: integers of 1 to 64 bits at any bit offset of a string. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED } from '../../command-limits.ts'
 import { NOT_AN_INTEGER, STRING_TOO_LONG, SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger } from '../../numbers/integers.ts'

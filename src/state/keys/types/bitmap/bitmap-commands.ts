@@ -1,6 +1,6 @@
 /** SETBIT, GETBIT, BITCOUNT, BITPOS, BITOP and the command table rows of BITFIELD. A bitmap is a string, stored in one record. */
 import { Buffer } from 'node:buffer'
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED } from '../../command-limits.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { NOT_AN_INTEGER, STRING_TOO_LONG, SYNTAX_ERROR } from '../../errors.ts'

@@ -1,5 +1,5 @@
 /** Bit operations on strings. Bit 0 is the most significant bit of the first byte. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import { type ErrorReply, error } from '../../reply.ts'
 import { paddedBytes } from '../string/string-view.ts'

@@ -1,7 +1,7 @@
 /** The EXPIRE family (key time [NX | XX | GT | LT]), the TTL family and PERSIST. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toWallMs } from '../../../base/clock-offset.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toWallMs } from '../../../../base/clock-offset.ts'
 import { EXPIRE_GT_LT_CONFLICT, EXPIRE_NX_CONFLICT } from '../../errors.ts'
 import { type ExpireUnit, parseExpireMs } from '../../expire-time.ts'
 import { NO_EXPIRY, recordExpireMs, withExpiry } from '../../record.ts'

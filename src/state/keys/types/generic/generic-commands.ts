@@ -1,6 +1,6 @@
 /** The command table rows of the commands that work on keys of any type. */
-import type { ByteString } from '../../../base/bytes.ts'
-import { SLOT_COUNT } from '../../../base/ids.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { SLOT_COUNT } from '../../../../base/ids.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { dumpValue } from '../../dump/dump-value.ts'
 import { NOT_AN_INTEGER } from '../../errors.ts'

@@ -1,5 +1,5 @@
 /** The short commands on keys of any type, and their helpers. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { recordType, ValueType } from '../../record.ts'
 import { keyRecordKey } from '../../record-keys.ts'
 import { error, type Reply, status } from '../../reply.ts'

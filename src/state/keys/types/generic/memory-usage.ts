@@ -1,5 +1,5 @@
 /** MEMORY USAGE: the uncompressed size of a key's records in the storage engine. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import {

@@ -2,7 +2,7 @@
  * OBJECT ENCODING with the names of Redis. In Redis the encoding depends on a value's history. Holdfast
  * reports the encoding that Redis would choose if the value were written in one command.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import { hasFieldExpiry, parseAggregate, recordType, stringValue, ValueType } from '../../record.ts'
 import type { Reply } from '../../reply.ts'

@@ -1,5 +1,5 @@
 /** RENAME, RENAMENX, COPY and MOVE: move or copy a value and its expiry to another key. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { parseDatabase } from '../../keyspace/databases.ts'
 import { memberVersion, NO_MEMBERS } from '../../record.ts'

@@ -1,8 +1,8 @@
 /** RESTORE key ttl payload [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency] */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toWallMs } from '../../../base/clock-offset.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toWallMs } from '../../../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { MEMORY_LIMIT_EXCEEDED, type MemoryLimits } from '../../command-limits.ts'
 import {
   checkIntact,

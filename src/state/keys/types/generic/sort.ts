@@ -1,7 +1,7 @@
 /** SORT and SORT_RO. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { recordType, stringValue, ValueType } from '../../record.ts'
 import { error, type Reply } from '../../reply.ts'

@@ -1,5 +1,5 @@
 /** Finds the members of a sorted set that lie in an area. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { mapTogether } from '../aggregate/control-flow.ts'
 import { checkSearchLength, ELEMENTS_MAX } from '../aggregate/limits.ts'
 import type { RankRange } from '../aggregate/tree.ts'

@@ -1,5 +1,5 @@
 /** The geospatial commands that take member names, and the argument and reply helpers that they share with searches. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { NOT_A_FLOAT, SYNTAX_ERROR } from '../../errors.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -2,7 +2,7 @@
  * Parses the arguments of GEOSEARCH, GEOSEARCHSTORE and the GEORADIUS family. Errors are checked in the same order as in
  * Redis.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error } from '../../reply.ts'
 import { integer } from '../aggregate/arguments.ts'

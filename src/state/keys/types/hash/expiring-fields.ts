@@ -1,7 +1,7 @@
 /** The hash commands that read or change the expiry of fields. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toLogicalMs } from '../../../base/clock-offset.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toLogicalMs } from '../../../../base/clock-offset.ts'
 import { memberExpireMs, NO_EXPIRY } from '../../record.ts'
 import type { Reply } from '../../reply.ts'
 import { replyBytes } from '../../reply-size.ts'

@@ -1,7 +1,7 @@
 /** The arguments of the commands with a FIELDS clause. The error texts are those of Redis 8. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toWallMs } from '../../../base/clock-offset.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toWallMs } from '../../../../base/clock-offset.ts'
 import { invalidExpireTime, wrongArity } from '../../errors.ts'
 import { type ExpireUnit, expireUnitOf, expiryBaseMs, type Now } from '../../expire-time.ts'
 import { type ErrorReply, error } from '../../reply.ts'

@@ -2,15 +2,15 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { gunzipSync } from 'node:zlib'
-import { createSimRandom, type SimRandom } from '../../../../sim/world/random.ts'
-import { createKvClient, type KvClient, TEST_START_MS } from '../../../../test/support/kv-client.ts'
-import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
+import { createSimRandom, type SimRandom } from '../../../../../sim/world/random.ts'
+import { createKvClient, type KvClient, TEST_START_MS } from '../../../../../test/support/kv-client.ts'
+import { checkKeyRecords } from '../../../../../test/support/kv-invariants.ts'
 import type { KvCommand } from '../../command.ts'
 import { RecordReplay } from '../../replay/replay-records.ts'
 import { isError, type MapReply, NIL_ARRAY, OK } from '../../reply.ts'
 import { splitCommand } from '../../transactions/split-command.ts'
 
-const FIXTURE = new URL('../../../../test/compatibility/fixtures/field-expiry-1.json.gz', import.meta.url)
+const FIXTURE = new URL('../../../../../test/compatibility/fixtures/field-expiry-1.json.gz', import.meta.url)
 
 /** By field: the value, and the expiry or -1. */
 type Model = Map<string, readonly [string, number]>

@@ -1,6 +1,6 @@
 /** The command table rows of the hash commands. */
 
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import {

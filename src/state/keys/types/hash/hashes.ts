@@ -1,5 +1,5 @@
 /** The hash commands that take no field expiry. A hash is a dictionary (aggregate/dictionary.ts). */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import {
   HASH_VALUE_NOT_A_FLOAT,
   HASH_VALUE_NOT_AN_INTEGER,

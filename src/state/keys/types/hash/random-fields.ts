@@ -1,7 +1,7 @@
 /** HRANDFIELD. The seed of the log entry or query determines the fields. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { MEMBER_POSITION_END } from '../../record-keys.ts'
 import { EMPTY_ARRAY, error, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

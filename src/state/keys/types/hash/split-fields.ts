@@ -1,5 +1,5 @@
-/** Runs the write commands with a FIELDS clause in parts (kv/transactions/parts.ts). The rules are part of the replicated format. */
-import type { ByteString } from '../../../base/bytes.ts'
+/** Runs the write commands with a FIELDS clause in parts (state/keys/transactions/parts.ts). The rules are part of the replicated format. */
+import type { ByteString } from '../../../../base/bytes.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import type { Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -1,5 +1,5 @@
 /** PFADD, PFCOUNT and PFMERGE. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { STRING_TOO_LONG } from '../../errors.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../reply.ts'

@@ -1,5 +1,5 @@
 /** MurmurHash64A with Redis' HyperLogLog seed. The words are pairs of 32-bit halves, since bigints are slow. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 
 const SEED = 0xadc8_3b19
 const MULTIPLIER_HIGH = 0xc6a4_a793

@@ -9,7 +9,7 @@
  * as stale. Holdfast always sets that bit, because PFCOUNT is a read and stores nothing.
  */
 import { Buffer } from 'node:buffer'
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { murmurHash } from './murmur.ts'
 
 const INDEX_BITS = 14

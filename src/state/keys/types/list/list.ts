@@ -1,5 +1,5 @@
 /** A list that is open for the duration of one command. Its elements are stored in a tree that is indexed by position. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { ValueType } from '../../record.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'
 import { AggregateKey, openKey } from '../aggregate/aggregate-key.ts'

@@ -1,5 +1,5 @@
 /** List commands that address elements by index or search for them. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error, OK, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -2,7 +2,7 @@
  * Commands that push and pop at the ends of lists. The blocking forms never wait in the state machine: the gateway retries
  * them.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { wrongArity } from '../../errors.ts'
 import { NIL_ARRAY, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

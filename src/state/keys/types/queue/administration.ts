@@ -1,5 +1,5 @@
 /** The commands that configure and clear a queue. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { INVALID_CURSOR, SYNTAX_ERROR } from '../../errors.ts'
 import { error, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

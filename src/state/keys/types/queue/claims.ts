@@ -6,7 +6,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { toWallMs } from '../../../base/clock-offset.ts'
+import { toWallMs } from '../../../../base/clock-offset.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

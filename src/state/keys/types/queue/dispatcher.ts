@@ -5,7 +5,7 @@
  * while it is also below the group concurrency. A claim therefore never visits a group that it must skip.
  */
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { readU32, readU64, u32Bytes, u64Bytes } from '../../record-keys.ts'
 import type { QueueIndex } from './queue-index.ts'
 import { type Controls, named, READY_PREFIX_BYTES, Section } from './queue-records.ts'

@@ -3,9 +3,9 @@
  * time does not advance in an idle group, so these reads use `transaction.nowMs`, which needs no log entry.
  */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toWallMs } from '../../../base/clock-offset.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toWallMs } from '../../../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'

@@ -2,8 +2,8 @@
  * The IDs that clients see. From cluster version 6, an ID combines a position that is unique in a slot with that slot, so data
  * groups need no coordination. It fits a signed 64-bit integer.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import { SLOT_COUNT } from '../../../base/ids.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { SLOT_COUNT } from '../../../../base/ids.ts'
 
 /** The positions of such IDs are multiples of this step, which frees four of the slot's 14 bits. */
 export const ID_STEP = 16

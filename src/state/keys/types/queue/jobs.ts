@@ -1,6 +1,6 @@
 /** The commands that add, retry and remove jobs. */
-import { toLogicalMs } from '../../../base/clock-offset.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import { toLogicalMs } from '../../../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { type ErrorReply, error, isError, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -3,8 +3,8 @@
  * until a claim expires the lease.
  */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import { type ErrorReply, error, type Reply } from '../../reply.ts'

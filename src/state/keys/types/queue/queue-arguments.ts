@@ -1,5 +1,5 @@
 /** Argument parsers of the queue commands. */
-import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
+import { type ByteString, bytesToBuffer } from '../../../../base/bytes.ts'
 import { INVALID_CURSOR } from '../../errors.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import { type ErrorReply, error } from '../../reply.ts'

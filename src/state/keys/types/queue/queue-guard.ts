@@ -2,8 +2,8 @@
  * A queue is a key, so SET would replace it and PEXPIRE would make it expire, with all its jobs. Redis clients expect that of
  * any key. The library's `set` and `expire` do not, so they append `QUEUE_GUARD`, which makes the command refuse a queue.
  */
-import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import type { KvCommand } from '../../command.ts'
 import type { KvCommandSpec } from '../../command-spec.ts'
 import { recordType, ValueType } from '../../record.ts'

@@ -1,5 +1,5 @@
 /** The index tree of a queue, which is divided into sections. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import { type RankRange, Tree } from '../aggregate/tree.ts'
 import type { Section } from './queue-records.ts'

@@ -1,5 +1,5 @@
 /** The elements of a queue's trees. The format is in docs/internals/formats/queues.md. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { readU32, readU64, u32Bytes, u64Bytes } from '../../record-keys.ts'
 import { pack, packOne, unpack } from '../aggregate/packing.ts'
 import type { JobId } from './job-ids.ts'

@@ -4,9 +4,9 @@ import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { test } from 'node:test'
 import { gunzipSync } from 'node:zlib'
-import { createKvClient, showReply, TEST_START_MS } from '../../../../test/support/kv-client.ts'
-import { checkKeyRecords } from '../../../../test/support/kv-invariants.ts'
-import { STATES, start } from '../../../../test/support/queue-client.ts'
+import { createKvClient, showReply, TEST_START_MS } from '../../../../../test/support/kv-client.ts'
+import { checkKeyRecords } from '../../../../../test/support/kv-invariants.ts'
+import { STATES, start } from '../../../../../test/support/queue-client.ts'
 import { RecordReplay } from '../../replay/replay-records.ts'
 import { isError, type Reply } from '../../reply.ts'
 import { QUEUE_COMMANDS } from './queue-commands.ts'
@@ -179,7 +179,7 @@ function randomQueue(seed: number, isCold: boolean): ReturnType<typeof start> {
 }
 
 test('the stored records match the format fixture, with and without cache misses', () => {
-  const path = new URL('../../../../test/compatibility/fixtures/queue-1.json.gz', import.meta.url)
+  const path = new URL('../../../../../test/compatibility/fixtures/queue-1.json.gz', import.meta.url)
   for (const isCold of [false, true])
     assert.deepEqual(
       randomQueue(1, isCold).client.host.records(),

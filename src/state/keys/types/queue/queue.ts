@@ -6,9 +6,9 @@
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../../base/bytes.ts'
-import { toWallMs } from '../../../base/clock-offset.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toWallMs } from '../../../../base/clock-offset.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { ValueType } from '../../record.ts'
 import { jobCounterKey, readU64, u64Bytes } from '../../record-keys.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'

@@ -1,7 +1,7 @@
 /** Cron schedules. A claim reports the due ones; a worker computes the next time and fires the tick with QFIRE. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toLogicalMs, toWallMs } from '../../../base/clock-offset.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toLogicalMs, toWallMs } from '../../../../base/clock-offset.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { u64Bytes } from '../../record-keys.ts'
 import { error, type Reply } from '../../reply.ts'

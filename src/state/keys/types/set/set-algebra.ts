@@ -1,5 +1,5 @@
 /** Intersection, union and difference of sets. An intersection reads its smallest input and probes the others. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error, type Reply } from '../../reply.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'

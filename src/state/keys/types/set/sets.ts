@@ -1,5 +1,5 @@
 /** Commands on the members of one set, and SMOVE. A set is a dictionary with empty values. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger, type RedisInteger } from '../../numbers/integers.ts'
 import { ValueType } from '../../record.ts'

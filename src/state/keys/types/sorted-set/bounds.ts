@@ -1,5 +1,5 @@
 /** Ranges of a sorted set by rank, score or member. Each is parsed first and resolved to ranks once the set is open. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { error } from '../../reply.ts'
 import { integer, rankRange } from '../aggregate/arguments.ts'
 import { fail } from '../aggregate/control-flow.ts'

@@ -1,6 +1,6 @@
 /** Sorted set commands that take individual members as arguments. */
-import type { ByteString } from '../../../base/bytes.ts'
-import { formatDouble } from '../../../base/display/format-double.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { formatDouble } from '../../../../base/display/format-double.ts'
 import { NOT_A_FLOAT, SYNTAX_ERROR, wrongArity } from '../../errors.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -1,5 +1,5 @@
 /** Sorted set commands that read, count, store, remove or pop a range. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -1,5 +1,5 @@
 /** The elements of a sorted set: 8 bytes that sort as the score does, then the member. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { readU32, u32Bytes } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'
 import { doubleReply } from '../aggregate/doubles.ts'

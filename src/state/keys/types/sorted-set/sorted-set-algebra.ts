@@ -1,5 +1,5 @@
 /** Intersection, union and difference of sorted sets. A plain set is an input whose scores are all 1. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { recordType, ValueType } from '../../record.ts'
 import { error, type Reply } from '../../reply.ts'

@@ -2,7 +2,7 @@
  * A sorted set that is open for the duration of one command: a tree ordered by score and member. When the tree first
  * outgrows the key record, the set also gets one index record per member, which holds the score.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { makeMember, memberValue, ValueType } from '../../record.ts'
 import { memberKey, scoreIndexBounds } from '../../record-keys.ts'
 import type { KeyEntry, KvTransaction } from '../../transaction.ts'

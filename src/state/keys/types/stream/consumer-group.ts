@@ -1,5 +1,5 @@
 /** A consumer group: its position, its pending entries, and its consumers, each with an index of its own pending IDs. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
 import { requireReads } from '../aggregate/control-flow.ts'
 import { pack, unpack } from '../aggregate/packing.ts'

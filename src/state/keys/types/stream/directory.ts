@@ -1,5 +1,5 @@
 /** Named objects in a tree, ordered by name: the consumer groups of a stream, and the consumers of a group. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import type { Pages } from '../aggregate/pages.ts'
 import { Tree } from '../aggregate/tree.ts'
 

@@ -1,7 +1,7 @@
 /** Stream commands that add, trim, delete and list entries. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toWallMs } from '../../../base/clock-offset.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toWallMs } from '../../../../base/clock-offset.ts'
 import { SYNTAX_ERROR, wrongArity } from '../../errors.ts'
 import { error, NIL_ARRAY, OK, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -1,5 +1,5 @@
 /** The XGROUP subcommands, and the lookups that all group commands share. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { type ErrorReply, error, OK, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { PART_ELEMENTS, type Parts } from '../../transactions/parts.ts'

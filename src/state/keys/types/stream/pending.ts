@@ -1,7 +1,7 @@
 /** Commands on the pending entries of a consumer group: XACK, XPENDING, XCLAIM and XAUTOCLAIM. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toLogicalMs } from '../../../base/clock-offset.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toLogicalMs } from '../../../../base/clock-offset.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'

@@ -1,7 +1,7 @@
 /** XREAD and XREADGROUP. They never wait in the state machine: with BLOCK, the gateway retries them. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { FEATURE_VERSIONS } from '../../../../base/feature-versions.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error, NIL_ARRAY, type Reply } from '../../reply.ts'
 import { replyBytes } from '../../reply-size.ts'

@@ -1,5 +1,5 @@
 /** Stream IDs as 16 bytes, ms:u64 sequence:u64, so that byte order is ID order. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { readU32, u32Bytes, u64Bytes } from '../../record-keys.ts'
 import { error } from '../../reply.ts'
 import { fail } from '../aggregate/control-flow.ts'

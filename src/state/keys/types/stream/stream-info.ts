@@ -1,7 +1,7 @@
 /** The XINFO subcommands. */
 
-import type { ByteString } from '../../../base/bytes.ts'
-import { toWallMs } from '../../../base/clock-offset.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
+import { toWallMs } from '../../../../base/clock-offset.ts'
 import type { MapReply, Reply } from '../../reply.ts'
 import type { KvTransaction } from '../../transaction.ts'
 import { integer, NO_SUCH_KEY } from '../aggregate/arguments.ts'

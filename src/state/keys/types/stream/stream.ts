@@ -1,5 +1,5 @@
 /** A stream that is open for the duration of one command: a tree of entries, a tree of consumer groups, and counters. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { ValueType } from '../../record.ts'
 import { readU64, u64Bytes } from '../../record-keys.ts'
 import type { Reply } from '../../reply.ts'

@@ -1,5 +1,5 @@
 /** The MAXLEN and MINID options of XADD and XTRIM. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { error } from '../../reply.ts'
 import { integer } from '../aggregate/arguments.ts'

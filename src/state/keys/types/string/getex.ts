@@ -1,5 +1,5 @@
 /** GETEX key [EX s | PX ms | EXAT unix-s | PXAT unix-ms | PERSIST] */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { SYNTAX_ERROR } from '../../errors.ts'
 import { type ExpireUnit, expireUnitOf, parsePositiveExpireMs } from '../../expire-time.ts'
 import { NO_EXPIRY, recordExpireMs, withExpiry } from '../../record.ts'

@@ -2,7 +2,7 @@
  * LCS: dynamic programming over both strings, then backtracking. Among equally long subsequences,
  * backtracking prefers to shorten the second string, as Redis does.
  */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { NOT_AN_INTEGER, SYNTAX_ERROR } from '../../errors.ts'
 import { parseInteger } from '../../numbers/integers.ts'
 import { recordType, stringValue, ValueType } from '../../record.ts'

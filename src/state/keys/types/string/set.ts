@@ -1,5 +1,5 @@
 /** SET key value [NX | XX] [GET] [EX s | PX ms | EXAT unix-s | PXAT unix-ms | KEEPTTL] */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { STRING_TOO_LONG, SYNTAX_ERROR } from '../../errors.ts'
 import { type ExpireUnit, expireUnitOf, type Now, parsePositiveExpireMs } from '../../expire-time.ts'
 import { makeStringRecord, NO_EXPIRY, recordExpireMs } from '../../record.ts'

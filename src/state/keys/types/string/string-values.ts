@@ -1,5 +1,5 @@
 /** The string commands that read or edit values and take no options. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { exceedsWriteLimit, MEMORY_LIMIT_EXCEEDED } from '../../command-limits.ts'
 import {
   DECREMENT_OVERFLOW,

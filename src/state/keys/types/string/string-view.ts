@@ -1,6 +1,6 @@
 /** Helpers for bitmaps and HyperLogLogs, which are strings that their commands read and write as bytes. */
 import { Buffer } from 'node:buffer'
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import type { CommandDocs, CommandFlag, KeyPositions } from '../../command-info.ts'
 import type { KvCommandSpec, KvExecutor } from '../../command-spec.ts'
 

@@ -1,5 +1,5 @@
 /** Helpers shared by the string commands: reading, writing and incrementing values. */
-import type { ByteString } from '../../../base/bytes.ts'
+import type { ByteString } from '../../../../base/bytes.ts'
 import { INCREMENT_OVERFLOW, NOT_AN_INTEGER, STRING_TOO_LONG, WRONG_TYPE, wrongArity } from '../../errors.ts'
 import { type ExpireUnit, parsePositiveExpireMs } from '../../expire-time.ts'
 import { addIntegers, parseInteger, type RedisInteger } from '../../numbers/integers.ts'

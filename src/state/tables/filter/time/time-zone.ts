@@ -2,7 +2,7 @@
  * Converts between instants and wall-clock times in IANA time zones, using the runtime's zone database. Gateways and views use it
  * to interpret requests; no state machine does, so replicas cannot diverge when their databases differ.
  */
-import { copyString } from '../../../base/copy-string.ts'
+import { copyString } from '../../../../base/copy-string.ts'
 export const UTC = 'UTC'
 
 const DAY_MS = 86_400_000

@@ -3,7 +3,7 @@
  *
  * Failure model: the codes are a cache. If memory is short or a spill file is corrupt, searches proceed without them.
  */
-import { isCorruption, toStorageError } from '../../../base/errors/errors.ts'
+import { isCorruption, toStorageError } from '../../../../base/errors/errors.ts'
 import { hasBit } from '../../bitmap.ts'
 import { scanCodes } from '../../distance/code-scan.ts'
 import type { Metric } from '../../distance/metric.ts'

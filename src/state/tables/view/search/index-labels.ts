@@ -6,8 +6,8 @@
  * so no score is wrong.
  */
 import assert from 'node:assert/strict'
-import { crc32OfRange } from '../../../base/checksum.ts'
-import { pooledArray } from '../../../base/pooled-array.ts'
+import { crc32OfRange } from '../../../../base/checksum.ts'
+import { pooledArray } from '../../../../base/pooled-array.ts'
 import { clearBit, intersect, rowsOfBits, setBits } from '../../bitmap.ts'
 import { hasValue } from '../../column.ts'
 import { collectAllowed, toWords } from '../../distance/allowed-rows.ts'
