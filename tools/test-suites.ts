@@ -23,7 +23,7 @@ export type TestSuites = {
 }
 
 /** Directories whose code runs on a simulated environment or needs none. */
-const SIMULATED = /^(sim|src\/(base|cluster|collections|env|kv|milvus|raft|redis|replica|server|storage))\//
+const SIMULATED = /^(sim|src\/(base|env|milvus|raft|redis|replica|server|state|storage))\//
 /** Signs that a test in those directories nevertheless depends on real time. */
 const REAL_TIME =
   /performance\.now|Date\.now|hrtime|timeout: \d|node:(timers|net|child_process)|env-node\/|(seed-runner|trial|object-store-suite)\.ts/

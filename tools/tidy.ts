@@ -15,12 +15,12 @@ type Rule = (files: readonly SourceFile[]) => readonly Finding[]
 const FILE_LINES_MAX = 600
 /** Each of these files is one cohesive state machine, which a split would only scatter. */
 const STATE_MACHINES =
-  /^src\/(redis\/redis-connection|replica\/group\/group|server\/collections\/feeds\/shard-feed|server\/routing\/group-router|storage\/log\/segmented-log)[.]ts$/
+  /^src\/(redis\/redis-connection|replica\/group\/group|server\/tables\/feeds\/shard-feed|server\/routing\/group-router|storage\/log\/segmented-log)[.]ts$/
 const STATE_MACHINE_LINES_MAX = 900
 const FUNCTION_LINES_MAX = 70
 /** auth/access.ts and base/memory-lease.ts only declare asynchronous interfaces that the server implements. */
-const PURE_LAYERS = /^src\/(base(?!\/memory-lease[.]ts)|raft|kv|collections|cluster|auth(?!\/access[.]ts))\//
-const EDGE_LAYERS = /^src\/(env-node|runtime|client|cli|adapters)\//
+const PURE_LAYERS = /^src\/(base(?!\/memory-lease[.]ts)|raft|state(?!\/auth\/access[.]ts))\//
+const EDGE_LAYERS = /^src\/(env-node|runtime|client|cli|cli-support|transfer|drills|adapters)\//
 /** Files that nothing imports: entry points and type declarations. */
 const ENTRY = /-worker[.]ts$|[.]d[.]ts$|^src\/dashboard\/(data-)?main[.]ts$|^src\/library\/next-config[.]ts$/
 

@@ -44,7 +44,8 @@ export function simulationsOf(mutant: Mutant): readonly SimulationName[] {
   const simulations: SimulationName[] = []
   if (files.some((file) => file.startsWith('src/raft/'))) simulations.push('raft')
   if (files.some((file) => file.startsWith('src/storage/'))) simulations.push('log', 'rot', 'scrub')
-  if (files.some((file) => /^src\/(kv\/slots|server\/moves)\//.test(file))) simulations.push('moves')
+  if (files.some((file) => /^src\/(state\/keys\/slots|server\/placement\/moves)\//.test(file)))
+    simulations.push('moves')
   if (mutant.name.startsWith('collection-snapshot-')) simulations.push('snapshots')
   if (mutant.name.startsWith('replacement-')) simulations.push('replacements')
   if (mutant.name.startsWith('cuts-')) simulations.push('cuts')

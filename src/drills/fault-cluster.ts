@@ -20,7 +20,7 @@ export type FaultClusterOptions = {
   readonly relays?: readonly ('peers' | 'clients')[]
   /** The one-way delay of every relay. */
   readonly delayMs?: number
-  /** The nodes' entry point, which must call `receiveFaults`. Default: faulty-node-worker.ts. */
+  /** The nodes' entry point, which must call `receiveFaults`. Default: cli/faulty-node-worker.ts. */
   readonly program?: URL
   /** The nodes send `NodeUsage` messages. */
   readonly reportsUsage?: boolean
@@ -49,7 +49,7 @@ export class FaultCluster extends DrillCluster {
   }
 
   protected override spawn(node: DrillNode, options: ChildOptions): ChildNode {
-    const program = this.#options.program ?? workerUrl(import.meta.url, 'faulty-node-worker')
+    const program = this.#options.program ?? workerUrl(import.meta.url, '../cli/faulty-node-worker')
     const child = startChild({ ...options, program })
     child.send(this.#message(node, {}))
     return child

@@ -30,14 +30,14 @@ function membersOf(type: string, file: string): string[] {
 }
 
 function thrownCodes(): Set<string> {
-  const requests = sourceOf('{api,library,collections,server}/**/*.ts')
-  const failures = found(sourceOf('collections/request/request-error.ts'), /^ {2}(\w+): \{/gm)
-  const replies = sourceOf('{kv,redis,server}/**/*.ts')
+  const requests = sourceOf('{api,library,state,server}/**/*.ts')
+  const failures = found(sourceOf('state/tables/request/request-error.ts'), /^ {2}(\w+): \{/gm)
+  const replies = sourceOf('{state/keys,redis,server}/**/*.ts')
   return new Set([
     ...found(sourceOf('{index.ts,{api,library,adapters,runtime}/**/*.ts}'), /\bcode: '([a-zA-Z]+)'/g),
     ...failures.filter((kind) => requests.includes(`'${kind}'`)),
     // The library reports 'invalid' as parameterInvalid.
-    ...membersOf('RefusalKind', 'collections/catalog/change.ts').filter((kind) => kind !== 'invalid'),
+    ...membersOf('RefusalKind', 'state/tables/catalog/change.ts').filter((kind) => kind !== 'invalid'),
     ...membersOf('RedisPrefix', 'base/errors/error-row.ts'),
     // An error reply is built in place, or from a constant. The constants of usage texts go on in capitals or brackets.
     ...found(replies, /\berror\(\s*['`]([A-Z]{3,}) /g),

@@ -54,8 +54,8 @@ test('profiles show the code that a loaded node runs, in the main and search thr
   const write = () => Promise.all(Array.from({ length: 50 }, () => redis.set(`key:${written++}`, value)))
   for (const [words, file, load, expected] of [
     ['cpu', 'main.cpuprofile', write, /"nodes":.*src\/replica\/.*"timeDeltas":\[\d/],
-    ['heap', 'main.heapprofile', write, /"head":.*src\/(kv|replica|redis)\/.*"samples":\[\{/],
-    ['cpu --thread search', 'search.cpuprofile', search, /"nodes":.*src\/collections\/view\//],
+    ['heap', 'main.heapprofile', write, /"head":.*src\/(state\/keys|replica|redis)\/.*"samples":\[\{/],
+    ['cpu --thread search', 'search.cpuprofile', search, /"nodes":.*src\/state\/tables\/view\//],
   ] as const) {
     let isDone = false
     const profiling = cli(`profile ${words} --duration 1s -o ${file}`).finally(() => {
