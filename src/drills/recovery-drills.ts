@@ -4,7 +4,7 @@ import { showDuration } from '../base/display/show-quantity.ts'
 import type { DrillNode } from './drill-cluster.ts'
 import type { RecoveryDrillName } from './drill-plan.ts'
 import { DATA_GROUP } from './fault-cluster.ts'
-import { type Recovery, RecoveryMeter, type RecoveryRig } from './recovery-observer.ts'
+import { type Recovery, RecoveryObserver, type RecoveryRig } from './recovery-observer.ts'
 import { CORRUPT_BYTES, flipBytes, listTableFiles, scrub } from './table-corruption.ts'
 
 /** The shares of the data that a new node has received when the drill interrupts its copy. */
@@ -44,7 +44,7 @@ export const RECOVERY_SCRIPTS: Readonly<Record<RecoveryDrillName, RecoveryDrill>
 async function outage(rig: ScriptRig, changesLeader: boolean): Promise<Recovery[]> {
   const { drill, cluster, follower, outageMs } = rig
   await drill.begin(`the follower ${follower.id} is killed, and stays down for ${showDuration(outageMs)}`)
-  const meter = new RecoveryMeter(rig, follower)
+  const meter = new RecoveryObserver(rig, follower)
   await cluster.stop(follower, 'SIGKILL')
   await drill.watch(outageMs)
   if (changesLeader) await changeLeader(rig, follower)
@@ -60,7 +60,7 @@ async function rollingRestart(rig: ScriptRig): Promise<Recovery[]> {
   const recoveries: Recovery[] = []
   for (const node of cluster.nodes) {
     drill.note('fault', `${node.id} gets SIGTERM`)
-    const meter = new RecoveryMeter(rig, node)
+    const meter = new RecoveryObserver(rig, node)
     await cluster.stop(node, 'SIGTERM')
     drill.note('repair', `${node.id} starts again`)
     meter.start()
@@ -108,7 +108,7 @@ async function corruptBlock(rig: ScriptRig): Promise<Recovery[]> {
   // The oldest file is complete, is the least likely to be compacted soon, and is the first that a scrub reads.
   const file = (await listTableFiles(follower))[0] ?? assert.fail(`${follower.id} has no table file`)
   await drill.begin(`${CORRUPT_BYTES} bytes flip in the follower's file ${file}`)
-  const meter = new RecoveryMeter(rig, follower)
+  const meter = new RecoveryObserver(rig, follower)
   await flipBytes(file)
   drill.note('repair', `SCRUB starts the daily check of ${follower.id} early`)
   meter.start()
@@ -123,11 +123,11 @@ async function corruptBlock(rig: ScriptRig): Promise<Recovery[]> {
 }
 
 /** Kills the follower for good, and starts the recovery of a new node. */
-async function replaceFollower(rig: ScriptRig): Promise<{ meter: RecoveryMeter; receiver: DrillNode }> {
+async function replaceFollower(rig: ScriptRig): Promise<{ meter: RecoveryObserver; receiver: DrillNode }> {
   const { drill, cluster, leader, follower } = rig
   await drill.begin(`the follower ${follower.id} is killed, and never returns`)
   const receiver = await cluster.replace(follower)
-  const meter = new RecoveryMeter(rig, receiver)
+  const meter = new RecoveryObserver(rig, receiver)
   drill.note('repair', `${receiver.id} starts with --join and an empty data directory`)
   meter.start()
   await cluster.start(receiver)
@@ -143,7 +143,11 @@ async function changeLeader({ drill, cluster }: ScriptRig, recovering: DrillNode
   await cluster.transferLeadership(DATA_GROUP, leader, successor)
 }
 
-function noteInterruption({ drill, lateInterruptions }: ScriptRig, meter: RecoveryMeter, what: string): void {
+function noteInterruption(
+  { drill, lateInterruptions }: ScriptRig,
+  meter: RecoveryObserver,
+  what: string,
+): void {
   const share = meter.copiedShare
   drill.note('sent', `${what} came after ${Math.round(share * 100)}% of the data's size`)
   if (share >= 1) lateInterruptions.push(what)

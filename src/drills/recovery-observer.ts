@@ -167,7 +167,7 @@ export function sustainedRate(samples: readonly Sample[]): number | null {
   return Math.round(((last.bytes - first.bytes) * 1_000) / (last.atMs - first.atMs))
 }
 
-export class RecoveryMeter {
+export class RecoveryObserver {
   readonly #rig: RecoveryRig
   readonly #node: DrillNode
   readonly #atFault: {

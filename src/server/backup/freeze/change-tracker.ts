@@ -15,7 +15,7 @@ import { decodeApplied } from '../../../replica/state/engine-records.ts'
 import type { StateStore } from '../../../replica/state/state-store.ts'
 import { ChangedKeys, SpillFiles, type SpillWorld } from '../create/changed-keys.ts'
 import type { RunRecord } from '../objects/run-records.ts'
-import type { FrozenState, LocalState } from './frozen-replica.ts'
+import type { FrozenReplica, LocalState } from './frozen-replica.ts'
 
 /** The keys of all groups together may take this much memory, and this share of the node's limit. */
 const BYTES_MAX = 32 * 1024 * 1024
@@ -65,7 +65,7 @@ export class ChangeTracker {
    * Calls `freeze`, and adds the tracked changes to the result. The old and the new interval both record the writes during the call,
    * because the state may or may not include them.
    */
-  async freeze(group: GroupId, store: Store, freeze: () => Promise<LocalState>): Promise<FrozenState> {
+  async freeze(group: GroupId, store: Store, freeze: () => Promise<LocalState>): Promise<FrozenReplica> {
     const current = this.#begin(store)
     const state = await freeze().catch((error: unknown) => {
       this.#end(current)?.discard()

@@ -14,7 +14,7 @@ import { SNAPSHOTS_KEY } from '../../../state/machines/snapshot-machine.ts'
 import { encodeSnapshotState, NO_SNAPSHOTS } from '../../../state/tables/snapshot/snapshot-state.ts'
 import { makeMachines } from '../../routing/machines.ts'
 import { type FreezeRequest, freezeGroups } from './frozen-groups.ts'
-import type { FrozenState } from './frozen-replica.ts'
+import type { FrozenReplica } from './frozen-replica.ts'
 
 const NO_CUTS = { pause: async () => null, mayRetry: () => false }
 const GROUPS = [1, 2].map(makeGroupId)
@@ -31,7 +31,7 @@ const INITIAL_SLOTS: Catalog = {
   displacedTokens: [],
 }
 
-function stateWith(catalog: Catalog | null): FrozenState {
+function stateWith(catalog: Catalog | null): FrozenReplica {
   const records = catalog === null ? [] : [{ key: CATALOG_KEY, value: encodeCatalog(catalog) }]
   return {
     encoded: encodeApplied(emptyApplied(new Uint8Array(0))),

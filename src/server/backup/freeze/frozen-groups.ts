@@ -13,7 +13,7 @@ import type { Machines } from '../../routing/machines.ts'
 import type { StateSource } from '../create/write-group.ts'
 import { scanCostOf } from '../format/chain-rules.ts'
 import type { GroupBackup } from '../format/manifest.ts'
-import type { FrozenState } from './frozen-replica.ts'
+import type { FrozenReplica } from './frozen-replica.ts'
 
 const PAUSE_MS = 100
 const MOVES_TIMEOUT_MS = 600_000
@@ -35,7 +35,7 @@ export type FreezeRequest = {
   /** The number of completed restore jobs, as this node knows it. */
   readonly publishedRestores: () => number
   readonly isStopped: () => boolean
-  readonly freeze: (group: GroupId) => Promise<FrozenState>
+  readonly freeze: (group: GroupId) => Promise<FrozenReplica>
   readonly cuts: Cuts
   readonly machines: Machines
   readonly clock: Clock
@@ -75,7 +75,7 @@ async function freezeOnce(
   // Skip groups that are still being created, because they have no slots.
   const founded = before.groups.filter(({ founding }) => founding === null)
   const dataGroups = founded.map(({ group }) => group)
-  const states = new Map<GroupId, FrozenState>()
+  const states = new Map<GroupId, FrozenReplica>()
   const close = async (): Promise<void> => {
     for (const state of states.values()) await state.close()
   }
@@ -101,7 +101,7 @@ async function freezeOnce(
     // Retry if a collection restore or rebuild completed meanwhile: the control group's state would include it, but the groups frozen
     // earlier would hold only part of it.
     const snapshots = decodeSnapshotState(
-      await readRecord(states.get(CONTROL_GROUP) as FrozenState, SNAPSHOTS_KEY),
+      await readRecord(states.get(CONTROL_GROUP) as FrozenReplica, SNAPSHOTS_KEY),
     )
     if (snapshots.published === published && (await isSteady(states, before)))
       return { sources, isConsistent: isCut(states, paused), assertSound, commit, close }
@@ -113,14 +113,14 @@ async function freezeOnce(
   }
 }
 
-function isCut(states: ReadonlyMap<GroupId, FrozenState>, paused: PausedGroups | null): boolean {
+function isCut(states: ReadonlyMap<GroupId, FrozenReplica>, paused: PausedGroups | null): boolean {
   return [...states].every(([group, { encoded }]) => {
     const { position, commandsAhead } = decodeApplied(encoded)
     return paused?.includes(group, { ...position, index: position.index + Math.sign(commandsAhead) })
   })
 }
 
-function sourceOf(group: GroupId, state: FrozenState, machines: Machines): StateSource {
+function sourceOf(group: GroupId, state: FrozenReplica, machines: Machines): StateSource {
   const { machine } = machines.of(group)
   // Check the version, because the state may come from another node that runs a newer release.
   if (decodeApplied(state.encoded).machineVersion > machine.version) {
@@ -137,8 +137,8 @@ function sourceOf(group: GroupId, state: FrozenState, machines: Machines): State
   }
 }
 
-async function isSteady(states: ReadonlyMap<GroupId, FrozenState>, before: Catalog): Promise<boolean> {
-  const encoded = await readRecord(states.get(CONTROL_GROUP) as FrozenState, CATALOG_KEY)
+async function isSteady(states: ReadonlyMap<GroupId, FrozenReplica>, before: Catalog): Promise<boolean> {
+  const encoded = await readRecord(states.get(CONTROL_GROUP) as FrozenReplica, CATALOG_KEY)
   if (encoded === null) return false
   return areSlotsSteady(before, decodeCatalog(encoded), (group) => {
     const state = states.get(group)
@@ -175,7 +175,7 @@ export function areSlotsSteady(
 }
 
 /** Finds one record by scanning the state, which is cheap because the control group's state is small. */
-async function readRecord(state: FrozenState, wanted: string): Promise<string | null> {
+async function readRecord(state: FrozenReplica, wanted: string): Promise<string | null> {
   for await (const page of state.pages()) {
     const found = page.find(({ key }) => key === wanted)
     if (found !== undefined) return found.value

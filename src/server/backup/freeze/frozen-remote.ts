@@ -18,7 +18,7 @@ import { RequestKind } from '../../../replica/transport/request-kinds.ts'
 import type { Transport } from '../../../replica/transport/transport.ts'
 import type { ChangesSince } from '../create/write-group.ts'
 import type { RunRecord } from '../objects/run-records.ts'
-import type { FrozenState } from './frozen-replica.ts'
+import type { FrozenReplica } from './frozen-replica.ts'
 import { type Contents, decodePages, partOf, Step } from './state-codec.ts'
 
 /** How long to retry while the other node is unreachable. No timeout limits a wait for the copy rate. */
@@ -42,7 +42,7 @@ export async function freezeRemote(
   world: RemoteStateWorld,
   group: GroupId,
   signal: CancelSignal,
-): Promise<FrozenState> {
+): Promise<FrozenReplica> {
   let failure: StorageError = storageError('groupUnavailable', {
     message: `backup failed: no replica of group ${group} is reachable`,
   })
@@ -61,7 +61,7 @@ export async function freezeRemote(
   throw failure
 }
 
-class RemoteState implements FrozenState {
+class RemoteState implements FrozenReplica {
   readonly encoded: string
   readonly digest: string
   readonly #world: RemoteStateWorld

@@ -4,7 +4,7 @@ import type { KeyValue } from '../../../base/machine.ts'
 import type { ChangesSince } from '../create/write-group.ts'
 
 /** The caller must close it; until then the engine retains the snapshot's data on disk. */
-export type FrozenState = {
+export type FrozenReplica = {
   /** The applied record as stored in the engine. */
   readonly encoded: ByteString
   /** The state hash that the replica stored. */
@@ -20,7 +20,7 @@ export type FrozenState = {
   close(): Promise<void>
 }
 
-export type LocalState = FrozenState & {
+export type LocalState = FrozenReplica & {
   /** Returns the values of the first keys, at least one. A missing record gives null. */
   readonly read: (keys: readonly ByteString[]) => Promise<readonly (ByteString | null)[]>
 }

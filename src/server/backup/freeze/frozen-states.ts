@@ -7,7 +7,7 @@ import type { Transport } from '../../../replica/transport/transport.ts'
 import type { ChangeTracker } from './change-tracker.ts'
 import { freezeLocal } from './frozen-local.ts'
 import { freezeRemote, type RemoteStateWorld } from './frozen-remote.ts'
-import type { FrozenState, LocalState } from './frozen-replica.ts'
+import type { FrozenReplica, LocalState } from './frozen-replica.ts'
 import { StateServer, type StateServerWorld } from './state-server.ts'
 
 export type FreezingWorld = RemoteStateWorld &
@@ -28,7 +28,7 @@ export class FrozenStates {
   }
 
   /** `signal` ends a read from another node, which may wait long for the copy rate. */
-  freeze(id: GroupId, signal: CancelSignal): Promise<FrozenState> {
+  freeze(id: GroupId, signal: CancelSignal): Promise<FrozenReplica> {
     return this.#freezeHere(id, this.#world.charge) ?? freezeRemote(this.#world, id, signal)
   }
 
@@ -38,7 +38,7 @@ export class FrozenStates {
   }
 
   /** Null if this node has no replica of the group. */
-  #freezeHere(id: GroupId, charge?: FreezingWorld['charge']): Promise<FrozenState> | null {
+  #freezeHere(id: GroupId, charge?: FreezingWorld['charge']): Promise<FrozenReplica> | null {
     const { clock, tracker, groupHere } = this.#world
     const group = groupHere(id)
     if (group === null) return null

@@ -14,7 +14,7 @@ import { writeDone, writeError } from '../../../replica/stream/stream-codec.ts'
 import type { ServedStream, StreamSource } from '../../../replica/stream/stream-server.ts'
 import type { Respond } from '../../../replica/transport/transport.ts'
 import type { RunRecord } from '../objects/run-records.ts'
-import type { FrozenState } from './frozen-replica.ts'
+import type { FrozenReplica } from './frozen-replica.ts'
 import { contentsOf, encodePage, Step } from './state-codec.ts'
 
 /** The idle timeout. A reader sends a keepalive every 30 seconds. */
@@ -22,7 +22,7 @@ const IDLE_MS = 300_000
 const STATES_MAX = 256
 
 type ServedState = {
-  readonly state: FrozenState
+  readonly state: FrozenReplica
   readonly stream: ServedStream
   readonly pages: GeneratedSource
   /** The result of the last request for the changes. */
@@ -37,7 +37,7 @@ export type StateServerWorld = {
 }
 
 /** Returns null if this node has no replica of the group. */
-type Freeze = (group: GroupId) => Promise<FrozenState> | null
+type Freeze = (group: GroupId) => Promise<FrozenReplica> | null
 type Answer = (writer: ByteWriter) => void
 
 export class StateServer {

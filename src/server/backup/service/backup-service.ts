@@ -30,7 +30,7 @@ import type { ManifestCache } from '../format/manifest-cache.ts'
 import { longestKeepMs, manifestsOf, type StoredBackup } from '../format/retention-rules.ts'
 import { headsOf, readFamily } from '../format/succession.ts'
 import { type FrozenGroups, freezeGroups } from '../freeze/frozen-groups.ts'
-import type { FrozenState } from '../freeze/frozen-replica.ts'
+import type { FrozenReplica } from '../freeze/frozen-replica.ts'
 import type { RunSource } from '../objects/run-reader.ts'
 import { expireArchive, expireStagedRestores } from '../retention/expire-archive.ts'
 import { expirePredecessors } from '../retention/expire-predecessors.ts'
@@ -72,7 +72,7 @@ export type BackupServiceOptions = {
   readonly directoryId: string
   /** Only the control group's leader runs scheduled backups. */
   readonly isLeader: () => boolean
-  readonly freeze: (group: GroupId, signal: CancelSignal) => Promise<FrozenState>
+  readonly freeze: (group: GroupId, signal: CancelSignal) => Promise<FrozenReplica>
   readonly cuts: Cuts
   readonly catalog: () => Catalog | null
   readonly publishedRestores: () => number
