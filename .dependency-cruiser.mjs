@@ -1,52 +1,90 @@
 /**
- * Who may import whom. `may` is the table of ARCHITECTURE.md: each layer, and the layers it may
- * know besides itself. Type-only imports count: knowing a type is knowing.
+ * The layer rules (ARCHITECTURE.md). Imports of types count too.
  *
  * TypeScript 7 has no compiler for dependency-cruiser to use, and without one it finds no modules
  * and reports success; so the parser is named here, and `tools/layers.ts` fails when too few
- * modules were seen. `tools/layers.test.ts` proves with planted violations that each rule bites.
+ * modules were seen. `tools/layers.test.ts` plants violations to prove that the rules report them.
  */
+const BELOW_SERVER = 'base|env|raft|state|storage|replica|redis|milvus'
+const BELOW_COMMANDS = `${BELOW_SERVER}|server|env-node|api|runtime|client|library`
+
+/** Each layer, and the other layers that it may import. */
 const may = {
   base: '',
-  dashboard: '',
   env: 'base',
   raft: 'base',
-  kv: 'base',
-  collections: 'base',
-  cluster: 'base',
-  auth: 'base',
+  'state/keys': 'base',
+  'state/tables': 'base',
+  'state/cluster': 'base',
+  'state/auth': 'base',
+  'state/machines': 'base|state',
   storage: 'base|env',
   replica: 'base|env|raft|storage',
-  redis: 'base|kv|auth',
-  milvus: 'base|collections|auth',
-  server: 'base|dashboard|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus',
+  redis: 'base|state/keys|state/auth',
+  milvus: 'base|state/tables|state/auth',
+  dashboard: '',
+  server: `${BELOW_SERVER}|dashboard`,
   'env-node': 'base|env',
-  api: 'base|dashboard|env|kv|collections|auth|redis|server',
-  runtime: 'base|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus|server|env-node|api',
-  library: 'base|env|kv|collections|auth|redis|server|env-node|api|runtime|client',
+  api: 'base|env|state/keys|state/tables|state/auth|redis|dashboard|server',
+  runtime: `${BELOW_SERVER}|server|env-node|api`,
   client: 'base|env',
-  cli: 'client|base|env|raft|storage|kv|collections|cluster|auth|replica|redis|milvus|server|env-node|runtime|api|library',
+  library: 'base|env|state/keys|state/tables|state/auth|redis|server|env-node|api|runtime|client',
+  'cli-support': BELOW_COMMANDS,
+  transfer: `${BELOW_COMMANDS}|cli-support`,
+  drills: `${BELOW_COMMANDS}|cli-support`,
+  cli: `${BELOW_COMMANDS}|cli-support|transfer|drills`,
 }
 
-/** The folders of src/replica, lowest first. Each may import only those before it. */
-const REPLICA_FOLDERS = [
-  'state',
-  'common',
-  'transport',
-  'stream',
-  'lifecycle',
-  'log',
-  'catch-up',
-  'snapshot',
-  'memory',
-  'apply',
-  'read',
-  'write',
-  'health',
-  'group',
-  'repair',
-  'host',
-]
+/** The directories whose folders are layers too, lowest first. A folder may import only those before it. */
+const ORDERED_FOLDERS = {
+  replica: [
+    'state',
+    'common',
+    'transport',
+    'stream',
+    'lifecycle',
+    'log',
+    'catch-up',
+    'snapshot',
+    'memory',
+    'apply',
+    'read',
+    'write',
+    'health',
+    'group',
+    'repair',
+    'host',
+  ],
+  server: [
+    'common',
+    'routing',
+    'control',
+    'views',
+    'tables',
+    'upkeep',
+    'backup',
+    'placement',
+    'gateway',
+    'monitoring',
+    'node',
+  ],
+  'server/backup': [
+    'objects',
+    'format',
+    'lease',
+    'create',
+    'freeze',
+    'restore',
+    'retention',
+    'archive',
+    'service',
+    'handover',
+    'snapshots',
+  ],
+}
+
+/** The layers that may do I/O and use packages. */
+const EDGE_LAYERS = 'adapters|env-node|api|runtime|library|client|cli-support|transfer|drills|cli'
 
 /** Node's modules that compute and do nothing else. */
 const PURE_NODE_MODULES = '^(node:)?(assert|buffer|zlib|crypto|util)(/|$)'
@@ -72,27 +110,37 @@ const layers = Object.entries(may).map(([layer, below]) =>
   ),
 )
 
-const replicaFolders = REPLICA_FOLDERS.map((folder, position) =>
-  ban(
-    `replica-${folder}`,
-    `replica/${folder} may know only the folders below it`,
-    from(`replica/${folder}`),
-    {
-      path: '^src/replica/',
-      pathNot: `^src/replica/(${REPLICA_FOLDERS.slice(0, position + 1).join('|')})/`,
-    },
+const orderedFolders = Object.entries(ORDERED_FOLDERS).flatMap(([parent, folders]) => [
+  ...folders.map((folder, position) =>
+    ban(
+      `order-${parent}/${folder}`,
+      `${parent}/${folder} may know only the folders below it`,
+      from(`${parent}/${folder}`),
+      {
+        path: `^src/${parent}/`,
+        pathNot: `^src/${parent}/(${folders.slice(0, position + 1).join('|')})/`,
+      },
+    ),
   ),
-)
+  ban(
+    `known-folder-${parent}`,
+    `a file of src/${parent} belongs in one of its listed folders`,
+    { path: `^src/${parent}/`, pathNot: `^src/${parent}/(${folders.join('|')})/` },
+    {},
+  ),
+])
 
 export default {
   forbidden: [
     ...layers,
-    ...replicaFolders,
+    ...orderedFolders,
     ban(
-      'known-replica-folder',
-      'a file of src/replica belongs in one of its listed folders',
-      { path: '^src/replica/', pathNot: `^src/replica/(${REPLICA_FOLDERS.join('|')})/` },
-      {},
+      'node-context',
+      'only the code that assembles a node sees all of its subsystems',
+      from('(?!server/node/)[^/]+'),
+      {
+        path: '^src/server/node/wiring/node-context[.]ts$',
+      },
     ),
     ban(
       'known-layer',
@@ -111,29 +159,24 @@ export default {
       'api-without-milvus',
       'the library calls the collection service, and knows no Milvus method',
       from('(api|library)'),
-      { path: '^src/server/collections/milvus/' },
+      { path: '^src/server/gateway/milvus/' },
     ),
     ban(
       'service-below-milvus',
       'Milvus methods call the collection service, never the reverse',
-      from('server/collections(?!/milvus/)'),
+      from('server/(views|tables|backup)'),
       {
-        path: '^src/(server/collections/milvus/|milvus/messages[.]ts$)',
+        path: '^src/milvus/messages[.]ts$',
       },
     ),
-    ban(
-      'io-behind-env',
-      'only env-node and the layers above it do I/O',
-      from('(?!adapters/|env-node/|api/|runtime/|library/|client/|cli/)[^/]+'),
-      {
-        dependencyTypes: ['core'],
-        pathNot: PURE_NODE_MODULES,
-      },
-    ),
+    ban('io-behind-env', 'only env-node and the layers above it do I/O', from(`(?!(${EDGE_LAYERS})/)[^/]+`), {
+      dependencyTypes: ['core'],
+      pathNot: PURE_NODE_MODULES,
+    }),
     ban(
       'few-dependencies',
       'packages are for the edges',
-      from('(?!adapters/|dashboard/|milvus/|env-node/|api/|runtime/|library/|client/|cli/)[^/]+'),
+      from(`(?!(${EDGE_LAYERS}|dashboard|milvus)/)[^/]+`),
       {
         dependencyTypes: ['npm', 'npm-dev', 'npm-optional', 'npm-peer'],
         // The stemmer is a pure function, and its results are never replicated.
