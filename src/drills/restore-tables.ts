@@ -15,6 +15,7 @@ import type { RunningNode } from '../server/node/node-options.ts'
 import { CRASH_LOOP } from '../server/tables/feeds/view-crashes.ts'
 import { NOT_YET_LOADED } from '../server/tables/shard-reader.ts'
 import { type Collection, DEFAULT_DATABASE } from '../state/tables/catalog/collections.ts'
+import { declaredReference, referencesFrom } from '../state/tables/catalog/references.ts'
 import { type Field, isDenseVector, isVector } from '../state/tables/schema.ts'
 import type { TableResult } from './restore-report.ts'
 
@@ -37,13 +38,21 @@ export class RestoredTables {
 
   /** Call as soon as the node serves, because it begins to load every table that the old cluster had loaded. */
   async releaseAll(): Promise<void> {
-    const { collections } = await this.#node.collections.run(
+    const catalog = await this.#node.collections.run(
       'ShowCollections',
       { db_name: DEFAULT_DATABASE, collection_name: '' },
       (call) => call.catalog.read(),
       { principal: this.#node.access.system, origin: ORIGIN },
     )
-    this.#tables = collections.filter(({ temporary }) => temporary === undefined)
+    this.#tables = catalog.collections.filter(({ temporary }) => temporary === undefined)
+    // A table with a reference cannot be released. The node is a scratch copy without writers, so it needs no references.
+    for (const child of this.#tables)
+      for (const rule of referencesFrom(child))
+        await this.#callerOf(child.database)(
+          'dropReference',
+          child.name,
+          declaredReference(catalog, child, rule),
+        )
     await Promise.all(
       this.#tables
         .filter(({ loaded }) => loaded !== null)
