@@ -115,9 +115,9 @@ const BUGS: readonly Mutant[] = [
       'docs/internals/formats/collections.md: a write is one log entry, with all its record batches or none',
     edits: [
       edit(
-        'src/server/collections/shard-writer.ts',
-        '    return parseGuardedOutcome(await router.ask(write.shard',
-        "    for (const batch of write.batches.slice(1)) await router.ask(write.shard, [ShardStep.write, '0', encodeRecordBatch(batch)], true)\n    write = { ...write, batches: write.batches.slice(0, 1) }\n    return parseGuardedOutcome(await router.ask(write.shard",
+        'src/server/tables/queue/round-command.ts',
+        'const shards = writes.map(stepOf)',
+        'for (const { shard, batches } of writes) for (const batch of batches.slice(1)) await router.ask(shard, stepOf({ shard, batches: [batch], guards: { keyField: 0 } }).args, true)\nconst shards = writes.map((write) => stepOf({ ...write, batches: write.batches.slice(0, 1) }))',
       ),
     ],
   },
@@ -177,8 +177,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/tables/commits/write-once.ts',
-        '= await readCatalogForWrite(call, [target])',
-        '= call.catalog.known.collections.some(({ name }) => name === target.collection_name) ? call.catalog.known : await call.catalog.read()',
+        'const catalog = await call.catalog.read()',
+        'const catalog = call.catalog.known.collections.some(({ name }) => name === target.collection_name) ? call.catalog.known : await call.catalog.read()',
       ),
     ],
   },
@@ -192,9 +192,9 @@ const BUGS: readonly Mutant[] = [
     source: 'a delete by filter removes a row that a concurrent upsert changed',
     edits: [
       edit(
-        'src/server/tables/statements/shard-attempt.ts',
-        'if (sequence !== null) guards.unchangedSince',
-        "if (sequence !== null && !(batches.length > 0 && batches.every((one) => one.kind === 'deletion' || one.insertedRows === 0))) guards.unchangedSince",
+        'src/server/tables/queue/round-command.ts',
+        '(isWritten || reads !== null)',
+        '(isWritten ? written.get(shard)?.some((one) => one.insertedRows > 0) : reads !== null)',
       ),
     ],
   },
@@ -203,9 +203,9 @@ const BUGS: readonly Mutant[] = [
     source: 'a partial upsert overwrites a concurrent update of another field',
     edits: [
       edit(
-        'src/server/tables/statements/shard-attempt.ts',
-        'if (sequence !== null) guards.unchangedSince',
-        "if (sequence !== null && !batches.some((one) => one.kind === 'rows' || one.insertedRows > 0)) guards.unchangedSince",
+        'src/server/tables/queue/round-command.ts',
+        '(isWritten || reads !== null)',
+        '(isWritten ? written.get(shard)?.every((one) => one.insertedRows === 0) : reads !== null)',
       ),
     ],
   },
@@ -239,7 +239,7 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'retried-insert-reports-new-keys',
     source: 'the retry of an autoID insert returns keys that no row has',
-    edits: [edit('src/server/collections/collection-writer.ts', 'firstKey: decided.result', 'firstKey')],
+    edits: [edit('src/server/tables/commits/split-write.ts', 'keyed.firstKey = decided', '')],
   },
 ]
 

@@ -5,6 +5,7 @@
  */
 
 import { BACKUP_TESTS } from './backups.ts'
+import { QUEUE_TESTS } from './commit-queue.ts'
 import { FILTER_TESTS } from './filters.ts'
 import { INTEGRITY_TESTS } from './integrity.ts'
 import type { DirectedTest } from './mutant.ts'
@@ -24,6 +25,8 @@ const CONTENTION = 'sim/regressions/library/transaction-contention.test.ts'
 const READ_ONLY = 'sim/regressions/library/read-only.test.ts'
 const SOLE_CLOCK = 'sim/regressions/library/sole-clock.test.ts'
 const PINNED = 'sim/regressions/library/pinned-slots.test.ts'
+const BYSTANDERS = 'sim/regressions/queue/bystanders.test.ts'
+const ENTRY_CHECKS = 'sim/regressions/queue/entry-checks.test.ts'
 const PROTOCOL = 'sim/regressions/library/transaction-protocol.test.ts'
 
 export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
@@ -70,6 +73,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   ...FILTER_TESTS,
   ...INTEGRITY_TESTS,
   ...OUTBOX_TESTS,
+  ...QUEUE_TESTS,
   ...REBUILD_TESTS,
   ...RECOVERY_TESTS,
   ...QUORUM_LOSS_TESTS,
@@ -215,7 +219,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'a catalog that predates a group',
   },
   'retried-insert-reports-new-keys': {
-    file: 'src/server/collections/collection-writer.test.ts',
+    file: 'src/server/tables/commits/split-write.test.ts',
     title: 'writes only the missing shards, with the original keys',
   },
   'sent-proposal-under-a-snapshot-called-lost': {
@@ -254,26 +258,23 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'src/state/keys/slots/moves.test.ts',
     title: 'the source keeps the records of frozen slots',
   },
-  'rows-update-erases-new-field': {
-    file: 'sim/regressions/library/row-writes.test.ts',
-    title: 'an update keeps a field that is added and set just before it reads the row',
-  },
-  'transactions-guard-ignores-stored-writes': {
-    file: PROTOCOL,
-    title: 'a read guard fails after a matching write',
-  },
-  'transactions-guard-ignores-earlier-members': { file: PROTOCOL, title: 'a group discards the rows' },
-  'interference-guard-ignores-catalog': { file: PROTOCOL, title: 'its name has moved' },
-  'interference-guard-ignores-expiry': { file: PROTOCOL, title: 'rows that can expire' },
-  'interference-guard-ignores-own-rows': { file: PROTOCOL, title: 'has seen a row of the transaction' },
   'interference-staged-result-unchecked': { file: PROTOCOL, title: 'the overflow of a staged increment' },
-  'interference-group-waits-for-reservation': { file: PROTOCOL, title: 'does not delay the others' },
-  'transactions-guard-not-inherited': { file: PROTOCOL, title: 'the shard checks the watches' },
-  'transactions-stale-member-writes-rows': { file: PROTOCOL, title: 'a group discards the rows' },
-  'transactions-stale-member-runs-commands': { file: PROTOCOL, title: 'a group discards the rows' },
-  'transactions-group-checks-unique-at-end': { file: PROTOCOL, title: 'a member that violates a constraint' },
-  'transactions-group-drops-key-checks': { file: PROTOCOL, title: 'joins no group' },
-  'transactions-group-commits-rollback': { file: PROTOCOL, title: 'joins no group' },
+  'rows-update-erases-new-field': {
+    file: ENTRY_CHECKS,
+    title: 'planned before a field existed keeps the values of that field',
+  },
+  'transactions-predicate-unchecked': { file: CONTENTION, title: 'the hold on a filter' },
+  'transactions-read-shard-unchecked': { file: ENTRY_CHECKS, title: 'a table that it has only read' },
+  'conflict-check-skips-tombstones': { file: ENTRY_CHECKS, title: 'has deleted the row' },
+  'partial-upsert-is-unguarded': { file: ENTRY_CHECKS, title: 'has deleted the row' },
+  'filtered-delete-is-unguarded': {
+    file: 'sim/regressions/library/row-writes.test.ts',
+    title: 'a delete by filter notices a row',
+  },
+  'integrity-watch-unfolded': { file: BYSTANDERS, title: 'in any letter case' },
+  'transactions-unique-unwatched': { file: BYSTANDERS, title: 'in any letter case' },
+  'write-goes-by-an-old-catalog': { file: ENTRY_CHECKS, title: 'whose catalog is behind' },
+  'insert-is-several-entries': { file: ENTRY_CHECKS, title: 'several record batches is one command' },
   'transactions-constraint-unfenced': {
     file: 'sim/regressions/library/row-writes.test.ts',
     title: 'a write that was planned before a constraint or a chosen key is planned again',
@@ -289,9 +290,6 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'callback-readers-take-turns': { file: CALLBACKS, title: 'only read an edited' },
   'callback-writes-outside': { file: CALLBACKS, title: 'a handle refuses writes' },
   'callback-reads-behind-command': { file: CALLBACKS, title: 'a command hides' },
-  'claim-blocks-shard': { file: CONTENTION, title: 'delays no other tenant' },
-  'claim-bypassed-early': { file: CONTENTION, title: 'delays no other tenant' },
-  'claim-favours-younger': { file: CONTENTION, title: 'hot rows and hot keys' },
   'claim-never-expires': { file: 'src/state/tables/shard/claims.test.ts', title: 'until its lease expires' },
   'read-snapshot-ignores-catalog': { file: READ_ONLY, title: 'loses only' },
   'read-snapshot-ignores-reload': { file: READ_ONLY, title: 'loses only' },
@@ -318,10 +316,6 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'move-ignores-cold-views': {
     file: 'sim/regressions/cluster/warm-views.test.ts',
     title: 'a slot move waits',
-  },
-  'executor-leader-round-skipped': {
-    file: 'sim/regressions/library/round-trips.test.ts',
-    title: 'a deposed leader',
   },
   'read-confirmed-by-repairing-follower': {
     file: 'sim/regressions/raft-scripts.test.ts',
@@ -350,9 +344,6 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'executor-reads-own-expired-row': { file: PROGRAMS, title: 'no expired row' },
   'executor-reads-stored-expired-row': { file: PROGRAMS, title: 'no expired row' },
   'executor-digest-omits-cells': { file: PROGRAMS, title: 'a read is stale' },
-  'executor-predicate-not-inherited': { file: PROGRAMS, title: 'a skipped read' },
-  'executor-first-shard-lacks-receipt': { file: RECEIPTS, title: 'which it only read' },
-  'executor-written-shard-lacks-receipt': { file: RECEIPTS, title: 'replaced and dropped' },
   'executor-receipt-not-searched': { file: RECEIPTS, title: 'only read is renamed' },
   'transactions-read-row-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-counted-row-unwatched': { file: PROGRAMS, title: 'a filter watches' },

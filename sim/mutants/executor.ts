@@ -16,13 +16,6 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
     'void keys',
   ),
   bug(
-    'executor-leader-round-skipped',
-    'a leader confirms its term before a write reads its replica',
-    `${SERVER}/statements/leader-reads.ts`,
-    ' || (await round.reply) === null',
-    '',
-  ),
-  bug(
     'executor-unique-reads-dead-row',
     'a unique lookup skips replaced rows',
     EQUALITY_LOOKUP,
@@ -154,27 +147,6 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
     `${EXECUTOR}/digest.ts`,
     'compared === undefined || rows === undefined',
     'true',
-  ),
-  bug(
-    'executor-predicate-not-inherited',
-    'a skipped read conflicts with a new row in its range',
-    `${EXECUTOR}/read-set.ts`,
-    "'filter' in operation",
-    'false',
-  ),
-  bug(
-    'executor-first-shard-lacks-receipt',
-    'the shard of the session has a receipt, even if it is only read',
-    `${SERVER}/commits/atomic-commit.ts`,
-    'one.draft === 0',
-    'false',
-  ),
-  bug(
-    'executor-written-shard-lacks-receipt',
-    'each written shard has a receipt',
-    `${SERVER}/commits/atomic-commit.ts`,
-    'plan.outputOf(one).batches.length > 0',
-    'false',
   ),
   bug(
     'executor-receipt-not-searched',

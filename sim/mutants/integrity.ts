@@ -2,12 +2,12 @@
 import { type DirectedTest, edit, type Mutant } from './mutant.ts'
 
 const KEEPER = 'src/state/tables/executor/reference-keeper.ts'
-const RELATED = 'src/state/tables/executor/related-rows.ts'
 
 export const INTEGRITY_MUTANTS: readonly Mutant[] = [
   {
     name: 'integrity-watch-unfolded',
-    source: 'a replica folds the strings of written rows before it compares them with a watch',
+    source: 'a hold folds the strings of written rows before it compares them with a watch',
+    isDirectedOnly: true,
     edits: [edit('src/state/tables/shard/watches.ts', '(fields[at] as number) < 0', 'false')],
   },
   {
@@ -34,21 +34,6 @@ export const INTEGRITY_MUTANTS: readonly Mutant[] = [
     name: 'integrity-changed-value-unchecked',
     source: 'an update cannot take a referenced unique value from its children',
     edits: [edit(KEEPER, 'to.some(isAssigned) &&', 'false &&')],
-  },
-  {
-    name: 'integrity-parent-unwatched',
-    source: 'the insert of a child conflicts with an earlier delete of its parent',
-    edits: [edit(RELATED, 'hashes: hashesOf(stored)', 'hashes: []')],
-  },
-  {
-    name: 'integrity-children-unwatched',
-    source: 'the delete of a parent conflicts with an earlier insert of a child',
-    edits: [edit(RELATED, 'hashes: probes.map((row) => row.hash(table, from) as number)', 'hashes: []')],
-  },
-  {
-    name: 'integrity-deletion-watch-misses-tombstones',
-    source: 'a replica matches a tombstone with the watch of a parent',
-    edits: [edit('src/state/tables/shard/watches.ts', 'isDeletion && rows.columns.size > 1', 'isDeletion')],
   },
   {
     name: 'integrity-fence-admits-deletes',

@@ -17,6 +17,7 @@ import { BUCKET_MUTANTS } from './buckets.ts'
 import { CLOCK_MUTANTS } from './clocks.ts'
 import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
+import { QUEUE_MUTANTS } from './commit-queue.ts'
 import { CUT_MUTANTS } from './cuts.ts'
 import { EXECUTOR_MUTANTS } from './executor.ts'
 import { FIELD_MUTANTS } from './fields.ts'
@@ -91,4 +92,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...LIBRARY_MUTANTS,
   ...SCRIPTED_MUTANTS,
   ...EXECUTOR_MUTANTS,
+  ...QUEUE_MUTANTS,
 ]

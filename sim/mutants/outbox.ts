@@ -4,7 +4,7 @@ import { type DirectedTest, edit, type Mutant } from './mutant.ts'
 const BUCKET = 'src/state/keys/outbox/bucket-steps.ts'
 const QUEUE = 'src/state/keys/outbox/queue-steps.ts'
 const GATEWAY = 'src/server/tables/outbox'
-const COMMIT = 'src/server/collections/commits/atomic-commit.ts'
+const COMMIT = 'src/server/tables/commits/commit-frame.ts'
 
 const step = (title: string): DirectedTest => ({ file: `${GATEWAY}/outbox-relay.test.ts`, title })
 const scenario = (title: string): DirectedTest => ({
@@ -65,31 +65,34 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
     'pages(lane, 0, 2 ** 53)',
   ],
   'direct-attempt-unfenced': [
-    scenario('applies once if a rebuild'),
+    { file: 'sim/regressions/queue/lost-replies.test.ts', title: 'a commit returns the ID of its job' },
     COMMIT,
-    'await fenceDirectAttempts(call, request)',
+    'await fenceDirectAttempts(call, request, commands[0] as KeyCommand)',
     'null',
   ],
   'shard-receipt-omitted': [
     scenario('applies once if a rebuild'),
     COMMIT,
-    'routing.jobs.length > 0',
+    'commands.some(isJobCommand)',
     'false',
   ],
   'stale-member-enqueues': [
     scenario('only the committed attempt adds its job'),
-    COMMIT,
-    'jobs.filter(({ command }) => !stale.has(command))',
-    'jobs',
+    'src/server/tables/queue/round-command.ts',
+    'outboxPartOf(jobs,',
+    'outboxPartOf(keys.jobs,',
   ],
   'group-placement-unchecked': [
-    scenario('commits keep their order'),
+    {
+      file: 'sim/regressions/queue/stale-placement.test.ts',
+      title: 'by a former shard key keep their order',
+    },
     COMMIT,
-    'assumed !== undefined',
-    'false',
+    '(assumed !== undefined',
+    '(false',
   ],
   'group-unordered': [
-    { file: 'src/server/collections/group-order.test.ts', title: 'a delayed write cannot undo' },
+    { file: 'src/server/tables/queue/send-atomic.test.ts', title: 'a delayed write cannot undo' },
     'src/state/keys/transactions/execute-atomic.ts',
     'outer.scope === null',
     'true',

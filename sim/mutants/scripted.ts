@@ -60,27 +60,6 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
     '(await this.#keysOf(command)).has(name)',
     'false',
   ),
-  bug(
-    'claim-blocks-shard',
-    'a claim delays only the writes that affect its reads',
-    CLAIMS,
-    'affectsReads(reads, rows)',
-    'true',
-  ),
-  bug(
-    'claim-bypassed-early',
-    'a write waits for a long claim',
-    'src/state/tables/shard/guarded-write.ts',
-    'guards.waitedMs ?? claimMs',
-    'claimMs',
-  ),
-  bug(
-    'claim-favours-younger',
-    'a transaction waits only for older claims',
-    CLAIMS,
-    'compareAge(other, own) < 0',
-    'compareAge(other, own) > 0',
-  ),
   bug('claim-never-expires', 'a claim ends with its lease', CLAIMS, ' && timeMs < untilMs', ''),
   bug(
     'read-snapshot-ignores-catalog',

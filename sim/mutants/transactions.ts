@@ -1,13 +1,11 @@
 /** One bug for each guard of transactions and constraints, and the bugs that the model test of rows must find. */
 import { edit, type Mutant } from './mutant.ts'
+import { bug as scripted } from './scripted.ts'
 
 const SERVICE = 'src/server/tables/service'
 const DRAFT = 'src/state/tables/executor/draft.ts'
 const READ_SET = 'src/state/tables/executor/read-set.ts'
 const EXECUTE = 'src/state/tables/executor/execute.ts'
-const COMMIT = 'src/server/collections/commits/atomic-commit.ts'
-const READ_GUARDS = 'src/server/collections/commits/read-guards.ts'
-const GROUPS = 'src/library/transactions/transaction-groups.ts'
 const GUARDS = 'src/state/tables/shard/guarded-write.ts'
 
 /** The prefix of the name selects the simulation. */
@@ -35,27 +33,6 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'void groups',
   ),
   bug(
-    'interference-guard-ignores-catalog',
-    'a read is executed again after a change to the catalog',
-    READ_GUARDS,
-    'catalogVersion !== call.catalog.known.version',
-    'false',
-  ),
-  bug(
-    'interference-guard-ignores-expiry',
-    'a read of rows that can expire is executed again',
-    READ_GUARDS,
-    'lifeSecondsOf(collection.properties) !== null',
-    'false',
-  ),
-  bug(
-    'interference-guard-ignores-own-rows',
-    'a read that has seen the transaction’s own rows is executed again',
-    'src/api/operations/preview-plan.ts',
-    'earlier.length === 0',
-    'true',
-  ),
-  bug(
     'interference-staged-result-unchecked',
     'a commit compares the result of a staged write with its prediction',
     EXECUTE,
@@ -63,18 +40,11 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     "if (typeof expected === 'number') return true\nelse",
   ),
   bug(
-    'interference-group-waits-for-reservation',
-    'a group that meets a reservation is declined',
-    COMMIT,
-    'this.#isDeclined && plan.attempts.length > 0',
-    'false',
-  ),
-  bug(
     'transactions-stale-result-commits',
     'a commit compares the result of each statement with what the callback saw',
     EXECUTE,
     'isStale = true',
-    "isStale = goal === 'group'",
+    'void statement',
   ),
   bug(
     'transactions-read-row-unwatched',
@@ -112,87 +82,11 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'isAppending',
   ),
   bug(
-    'transactions-guard-ignores-stored-writes',
-    'a read is executed again after a stored write that matches its guard',
-    READ_GUARDS,
-    'sequence === next',
-    'true',
-  ),
-  bug(
-    'transactions-guard-ignores-earlier-members',
-    'a read is executed again after a matching write of its group',
-    EXECUTE,
-    'length === 0',
-    'true',
-  ),
-  bug(
-    'transactions-guard-not-inherited',
-    'the shard checks the watches of a skipped read',
-    EXECUTE,
-    'draft.reads.inherit(unchanged, first, draft.table.schema)',
-    '',
-  ),
-  bug(
-    'transactions-stale-member-writes-rows',
-    'a group discards the rows of a stale member',
-    EXECUTE,
-    'isStale || isAborted',
-    "(isStale && goal !== 'group') || isAborted",
-  ),
-  bug(
-    'transactions-stale-member-runs-commands',
-    'a group omits the commands of a stale member',
-    COMMIT,
-    '(command) => !stale.has(command)',
-    '() => true',
-  ),
-  bug(
-    'transactions-group-checks-unique-at-end',
-    'a unique constraint holds after each member of a group',
-    EXECUTE,
-    "goal === 'group' ? requireUniqueThroughout : ",
-    '',
-  ),
-  bug(
-    'transactions-group-drops-key-checks',
-    'a transaction that has read a key joins no group',
-    GROUPS,
-    'checks.length === 0 &&',
-    '',
-  ),
-  bug(
-    'transactions-group-commits-rollback',
-    'a transaction whose callback has thrown writes no row in a group',
-    EXECUTE,
-    'isStale || isAborted',
-    "isStale || (isAborted && goal !== 'group')",
-  ),
-  bug(
     'transactions-key-unchecked',
     'a commit checks the revision of each key that the transaction read',
     'src/library/transactions/transaction-keys.ts',
     'this.#commit.check(key, revision)',
     '',
-  ),
-  {
-    name: 'transactions-rollback-writes-rows',
-    source: 'a callback that throws writes no row',
-    extra: 'library',
-    edits: [
-      edit(EXECUTE, 'isStale || isAborted', "isStale || (isAborted && goal === 'group')"),
-      edit(
-        'src/server/collections/commits/commit-writes.ts',
-        'omits === undefined || batches.length === 0',
-        'true',
-      ),
-    ],
-  },
-  bug(
-    'transactions-retry-ignores-verdict',
-    'a retried commit reports the verdict that the group recorded',
-    'src/server/collections/commits/atomic-commit.ts',
-    "first === undefined ? note : 'note' in first ? first.note : undefined",
-    'note',
   ),
   bug(
     'transactions-rejection-in-doubt',
@@ -208,9 +102,9 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     '(yield* storedRivals(draft, rows, rule)).concat(rows)',
     '(yield* storedRivals(draft, rows, rule), rows)',
   ),
-  bug(
+  scripted(
     'transactions-unique-unwatched',
-    'a write conflicts with a concurrent row that has one of its unique values',
+    'a hold covers the unique values that its transaction has looked up',
     'src/state/tables/executor/unique-rows.ts',
     'watch(draft, rows, rule)',
     '',
@@ -229,9 +123,9 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'await validate(call, collection, number, rule).catch(asRejection)',
     'null',
   ),
-  bug(
+  scripted(
     'transactions-predicate-unchecked',
-    'a range conflicts with a new row inside it',
+    'the hold on a range delays a new row inside it',
     'src/state/tables/shard/predicates.ts',
     'of reads.predicates)',
     'of [])',
@@ -278,23 +172,13 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'pinned === undefined ? sources.placesOf(keys) : null',
     'sources.placesOf(keys)',
   ),
-  {
-    name: 'rows-update-erases-new-field',
-    source: 'an update keeps a field that was added after it began',
-    extra: 'library',
-    edits: [
-      edit(
-        'src/server/tables/statements/shard-attempt.ts',
-        'newestVersion(call, collection), number',
-        'collection, number',
-      ),
-      edit(
-        'src/server/tables/statements/shard-attempt.ts',
-        'sequence !== null && !this.isConfirmed',
-        'false',
-      ),
-    ],
-  },
+  bug(
+    'rows-update-erases-new-field',
+    'a write keeps a field that was added after it began',
+    'src/server/tables/queue/frame.ts',
+    ' ${collection.nextFieldId}',
+    '',
+  ),
   bug(
     'rows-generated-id-overwrites',
     'a generated ID never names an existing row',

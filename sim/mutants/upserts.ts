@@ -5,11 +5,6 @@ const PLANNER = 'src/server/tables/statements/upsert-by.ts'
 
 export const UPSERT_MUTANTS: readonly Mutant[] = [
   {
-    name: 'upserts-values-unwatched',
-    source: 'an upsert conflicts with a concurrent insert of its unique values',
-    edits: [edit('src/state/tables/executor/unique-rows.ts', '  watch(draft, rows, rule)\n', '')],
-  },
-  {
     name: 'upserts-default-overwrites',
     source: 'a matched row keeps its generated fields',
     edits: [edit(PLANNER, '!generated.includes(name)', 'true')],
@@ -23,9 +18,13 @@ export const UPSERT_MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'upserts-shared-write-unrecorded',
-    source: 'upserts that share a write each keep a receipt for their retries',
+    source: 'upserts that share a command each keep a receipt for their retries',
     edits: [
-      edit('src/server/collections/commits/fold-updates.ts', '{ ...write.guards, requests }', 'write.guards'),
+      edit(
+        'src/server/tables/queue/round-command.ts',
+        'for (const receipt of receipts)',
+        'for (const receipt of [])',
+      ),
     ],
   },
   {

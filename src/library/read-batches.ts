@@ -41,6 +41,7 @@ const BATCH_ERRORS: readonly string[] = ['parameterInvalid', 'memoryExhausted']
 export const CHANGES_NO_TABLE: ReadonlySet<string> = new Set([
   ...BATCHED_OPERATIONS,
   ...'page scan aggregate countBy searchMany hybridSearch explain readAt previewAfter'.split(' '),
+  ...'readBatch closeRead health reportShed'.split(' '),
   'command',
   'unorderedCommand',
 ])

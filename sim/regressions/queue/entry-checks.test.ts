@@ -10,7 +10,9 @@ import { ShardRouter } from '../../../src/server/tables/shard-router.ts'
 import { deleteWhereRequest, integersRequest, readKeysReply } from '../../workloads/rows/row-messages.ts'
 import { type ConnectScenario, runConnected } from '../library/connect-scenario.ts'
 import { intercept } from '../library/intercept.ts'
+import { beforeProposal } from '../library/proposals.ts'
 import {
+  CONTROL,
   COUNTERS,
   callMilvus,
   DATA,
@@ -18,6 +20,7 @@ import {
   inOneRound,
   moveLeader,
   nodeAt,
+  raftOf,
   STABLE,
   watchCommits,
 } from './queue-scenario.ts'
@@ -45,6 +48,8 @@ test('a chained command is refused if the new leader has taken the sequence of t
     const counts = watchCommits(t)
     const inform = await deposeUnnoticed(t, scenario)
     await other.tables.get('a').update([1], { n: increment(100) })
+    // The new leader overwrites the entries of both commands, so n1 sends them again together.
+    for (const n of [1, 2]) await other.tables.get('b').update([1], { n })
     const updates: Promise<unknown>[] = []
     for (const amount of [1, 10]) {
       updates.push(a.update([1], { n: increment(amount) }))
@@ -69,6 +74,33 @@ test('a chained command is refused if the command before it has failed, and anot
     inform()
     await Promise.all([failing, update])
     assert.deepEqual(await a.get([1]), [{ id: 1, n: 10 }])
+  }))
+
+test('the second command of a round is refused if the new leader has taken the sequence of the first', (t) =>
+  runConnected(CLUSTER, async (scenario) => {
+    const { db, a, other } = await prepare(scenario)
+    const handles = [db, await scenario.connect('n1')]
+    for (const handle of handles) await handle.atomic().set('key', 0).commit()
+    const inform = await deposeUnnoticed(t, scenario)
+    await other.tables.get('a').update([1], { n: increment(100) })
+    void scenario.wait(100).then(inform)
+    const commits = handles.map(
+      (handle) => () =>
+        handle
+          .atomic()
+          .updateRows('a', [1], { n: increment(1) })
+          .set('key', 1)
+          .commit(),
+    )
+    await inOneRound(t, ...commits)
+    assert.deepEqual(await a.get([1]), [{ id: 1, n: 102 }])
+  }))
+
+test('a write is refused if another queue has deleted the row that it has read', (t) =>
+  runConnected(SINGLE, async (scenario) => {
+    const { a, other } = await prepare(scenario)
+    beforeProposal(t, () => other.tables.get('a').delete([1]))
+    assert.deepEqual([await a.update([1], { n: increment(1) }), await a.count()], [0, 0])
   }))
 
 test('a command is refused if a table that it has only read has changed', (t) =>
@@ -96,6 +128,32 @@ test('a deposed leader does not report that an untagged delete has found no row'
     void scenario.wait(50).then(inform)
     await callMilvus(nodeAt(scenario, 'n1'), 'Delete', deleteWhereRequest('a', 'n == 5'))
     assert.equal(await a.count(), 0)
+  }))
+
+test('a gateway whose catalog is behind writes the table that has the name now', (t) =>
+  runConnected(CLUSTER, async (scenario) => {
+    await moveLeader(scenario, CONTROL, 'n1')
+    const { db, a } = await prepare(scenario)
+    const gateway = nodeAt(scenario, 'n2')
+    const deaf = t.mock.method(raftOf(gateway, CONTROL), 'step', () => {})
+    await db.tables.rename('a', 'former')
+    await db.tables.rename('b', 'a')
+    void scenario.wait(100).then(() => deaf.mock.restore())
+    await callMilvus(gateway, 'Insert', integersRequest('a', { id: 2, n: 0 }))
+    assert.deepEqual([await db.tables.get('former').count(), await a.count()], [1, 2])
+  }))
+
+test('a write of several record batches is one command', (t) =>
+  runConnected(SINGLE, async ({ connect }) => {
+    const rows = await (await connect()).tables.create('rows', { schema: { text: 'string' } })
+    const asks = t.mock.method(ShardRouter.prototype, 'ask').mock
+    await rows.upsert(Array.from({ length: 100 }, (_, id) => ({ id, text: 'x'.repeat(50_000) })))
+    // The step's name, its row count and its guards precede the batches.
+    assert.deepEqual(
+      asks.calls.map(({ arguments: [, args] }) => args.length - 3 > 1),
+      [true],
+    )
+    assert.equal(await rows.count(), 100)
   }))
 
 test('a retry that shares a command with other frames, or with its original, applies once', (t) =>
@@ -135,6 +193,50 @@ test('the retry of a frame does not write a table in which its first attempt fou
     const add = { n: increment(1) }
     assert.deepEqual(await Promise.all([a.update([1], add), b.update([2], add)]), [1, 0])
     assert.deepEqual([await a.get([1]), await b.get([2])], [[{ id: 1, n: 1 }], [{ id: 2, n: 0 }]])
+  }))
+
+test('the retry of a frame that has found no row writes none', (t) =>
+  runConnected(SINGLE, async (scenario) => {
+    const { other, a } = await prepare(scenario)
+    intercept(t, [CommitQueues.prototype, 'submit'], async (submit) => {
+      const reply = await submit()
+      await other.tables.get('a').insert([{ id: 2, n: 0 }])
+      scenario.loseNextReply()
+      return reply
+    })
+    assert.deepEqual(await Promise.all([2, 3].map((id) => a.update([id], { n: 1 }))), [0, 0])
+    assert.deepEqual(await a.get([2]), [{ id: 2, n: 0 }])
+  }))
+
+test('the retry of a commit with keys reports its first outcome', (t) =>
+  runConnected(SINGLE, async (scenario) => {
+    const { db, a } = await prepare(scenario)
+    intercept(t, [CommitQueues.prototype, 'submit'], (submit) => submit().finally(scenario.loseNextReply))
+    // The retry finds no row, because the first attempt has changed it.
+    const result = await db
+      .atomic()
+      .updateManyRows(a, { where: { n: 0 } }, { n: 1 })
+      .command('incr', 'key')
+      .commit()
+    assert.deepEqual([result.ok && result.updated, await db.keys.get('key')], [[1], '1'])
+  }))
+
+test('a violation that follows from a stale key is not reported', () =>
+  runConnected(SINGLE, async ({ connect }) => {
+    const [db, other] = [await connect(), await connect()]
+    const rows = await db.tables.create('rows', { ...COUNTERS, unique: ['n'] })
+    await db.keys.set('next', 1)
+    await db.transaction(async (tx) => {
+      const n = Number(await tx.keys.get('next'))
+      if (tx.attempt === 1)
+        await other
+          .atomic()
+          .insertRows('rows', [{ id: 1, n }])
+          .set('next', n + 1)
+          .commit()
+      await tx.table(rows).upsert([{ id: 2, n }])
+    })
+    assert.deepEqual(await rows.get([2]), [{ id: 2, n: 2 }])
   }))
 
 test('a generated key does not overwrite a key that an earlier frame of its round has chosen', (t) =>

@@ -9,14 +9,22 @@ import { CommitQueue } from '../../../src/server/tables/queue/commit-queue.ts'
 import { CommitQueues } from '../../../src/server/tables/queue/commit-queues.ts'
 import { insertRows } from '../../../src/server/tables/statements/write-rows.ts'
 import { slotOf } from '../../../src/state/keys/slot.ts'
-import { RedisClient } from '../../cluster/redis-client.ts'
-import { REDIS_PORT, type SimNode } from '../../cluster/sim-node.ts'
+import type { SimNode } from '../../cluster/sim-node.ts'
+import { waitingJobs } from '../../library/tenant-jobs.ts'
 import { commandsOnly } from '../../workloads/document-messages.ts'
 import { integersRequest } from '../../workloads/rows/row-messages.ts'
-import { createSimClock } from '../../world/clock.ts'
 import { type ConnectScenario, runConnected } from '../library/connect-scenario.ts'
 import { intercept } from '../library/intercept.ts'
-import { CONTROL, COUNTERS, callMilvus, DATA, moveLeader, nodeAt, watchCommits } from './queue-scenario.ts'
+import {
+  CONTROL,
+  COUNTERS,
+  callMilvus,
+  DATA,
+  moveLeader,
+  nodeAt,
+  place,
+  watchCommits,
+} from './queue-scenario.ts'
 
 const INSERT = integersRequest('rows', { n: 1 })
 const SDK_HEADERS = { identifier: '7', 'client-request-unixmsec': '1', 'user-agent': 'grpc-node-js/1' }
@@ -65,30 +73,22 @@ for (const [title, write] of Object.entries(FORWARDED))
       const db = await scenario.connect('n2')
       const rows = await db.tables.create('rows', { ...COUNTERS, id: 'auto' })
       await rows.insert([{ n: 0 }])
+      const direct = (await scenario.connect('n1')).tables.get('rows')
       const counts = watchCommits(t)
       intercept(t, [CommitQueue.prototype, 'add'], async (add) => {
         await add()
+        // A repeated frame has the same generated key, so it would show only by undoing this update.
+        assert.equal(await direct.updateMany({ where: { n: 1 } }, { n: 2 }), 1)
         nodeAt(scenario, 'n1').crash('nothing', false)
         return new Promise(() => {})
       })
       await write(db, nodeAt(scenario, 'n2'))
       assert.deepEqual([counts.forwarded > 0, nodeAt(scenario, 'n1').isUp], [true, false])
-      assert.equal(await rows.count({ where: { n: 1 } }), 1)
+      assert.deepEqual(
+        (await rows.query({ limit: 9 })).map(({ n }) => n).sort((left, right) => left - right),
+        [0, 2],
+      )
     }))
-
-/** Sends a placement command, and waits until its moves have ended. */
-async function place({ cluster, wait }: ConnectScenario, ...words: readonly string[]): Promise<void> {
-  const clock = createSimClock(cluster.scheduler)
-  const client = new RedisClient(cluster.network.attach(`operator-${cluster.scheduler.nowMs}`, clock))
-  await client.connect('n1', REDIS_PORT)
-  for (let command = words; ; command = ['SHOW']) {
-    const reply = await client.call('HOLDFAST.PLACEMENT', ...command)
-    assert(reply.kind === 'bulk', JSON.stringify(reply))
-    const { moves, changes } = JSON.parse(reply.text) as Record<'moves' | 'changes', unknown[]>
-    await wait(100)
-    if (moves.length + changes.length === 0) return client.close()
-  }
-}
 
 function moveTables(scenario: ConnectScenario, ...tags: readonly string[]): Promise<void> {
   return tags.reduce(
@@ -153,4 +153,31 @@ for (const title of ['its first table moves to another group', 'its first alias 
     runConnected({ seed: title, nodes: 1 }, async (scenario) => {
       const write = (db: Database) => db.tables.get('first').update([1], ADD)
       assert.deepEqual(await loseReplyDuring(t, scenario, CHANGES[title] ?? assert.fail(), write), [1, 0, 0])
+    }))
+
+for (const target of ['unsharded', 'sharded'] as const)
+  test(`a commit returns the ID of its job if its reply is lost and its alias moves to the ${target} table`, (t) =>
+    runConnected({ seed: target, nodes: 1 }, async (scenario) => {
+      const [db, { tables }] = [await scenario.connect(), await scenario.connect()]
+      const plain = { schema: { tenant: 'string' } } as const
+      await tables.create('first', plain)
+      await tables.create('unsharded', plain)
+      await tables.create('sharded', { ...plain, shardBy: 'tenant' })
+      await tables.setAlias('rows', 'first')
+      intercept(t, [CommitQueues.prototype, 'submit'], async (submit) => {
+        const reply = await submit()
+        await tables.setAlias('rows', target)
+        scenario.loseNextReply()
+        return reply
+      })
+      const result = await db
+        .atomic()
+        .upsertRows('rows', [{ tenant: 'a', id: 1 }])
+        .enqueue('jobs', 1)
+        .commit()
+      const ids = (await waitingJobs(db, 'jobs')).map(({ id }) => id)
+      assert.deepEqual(
+        [result.ok && result.replies, ids.length, await tables.get(target).count()],
+        [ids, 1, 0],
+      )
     }))

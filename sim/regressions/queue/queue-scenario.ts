@@ -6,7 +6,9 @@ import type { Raft } from '../../../src/raft/raft.ts'
 import { CommitQueues } from '../../../src/server/tables/queue/commit-queues.ts'
 import type { PortContext } from '../../../src/server/tables/service/call.ts'
 import { CommitWatch } from '../../cluster/commit-watch.ts'
-import type { SimNode } from '../../cluster/sim-node.ts'
+import { RedisClient } from '../../cluster/redis-client.ts'
+import { REDIS_PORT, type SimNode } from '../../cluster/sim-node.ts'
+import { createSimClock } from '../../world/clock.ts'
 import type { ConnectScenario } from '../library/connect-scenario.ts'
 import { intercept } from '../library/intercept.ts'
 
@@ -55,6 +57,20 @@ export async function deposeUnnoticed({ mock }: TestContext, scenario: ConnectSc
   assert.deepEqual([deposed.leader, successor.leader], [deposed.id, successor.id])
   return () => {
     for (const one of mocks) one.mock.restore()
+  }
+}
+
+/** Sends a placement command, and waits until its moves have ended. */
+export async function place({ cluster, wait }: ConnectScenario, ...words: readonly string[]): Promise<void> {
+  const clock = createSimClock(cluster.scheduler)
+  const client = new RedisClient(cluster.network.attach(`operator-${cluster.scheduler.nowMs}`, clock))
+  await client.connect('n1', REDIS_PORT)
+  for (let command = words; ; command = ['SHOW']) {
+    const reply = await client.call('HOLDFAST.PLACEMENT', ...command)
+    assert(reply.kind === 'bulk', JSON.stringify(reply))
+    const { moves, changes } = JSON.parse(reply.text) as Record<'moves' | 'changes', unknown[]>
+    await wait(100)
+    if (moves.length + changes.length === 0) return client.close()
   }
 }
 

@@ -189,7 +189,9 @@ class Committer {
     }
     this.#hadStaleLease ||= reply.kind === 'staleLease'
     if (reply.kind === 'outdated' || reply.kind === 'staleLease') return null
-    return { reply: reply as Ended, statements, commands, frame, attempts: attempts.all }
+    // An earlier attempt on an unsharded table has bypassed the outbox, so its replies include those of the jobs.
+    const ended = earlier ? { ...frame, keys: this.#keysOf([], []) } : frame
+    return { reply: reply as Ended, statements, commands, frame: ended, attempts: attempts.all }
   }
 
   #frameOf(
@@ -206,7 +208,9 @@ class Committer {
       this.#takeReceipt()
       if (this.#usesSession && queues.session.hasCapacity) this.#tag = queues.session.open()
     }
-    const receipts = this.#receipt === null ? [] : [{ id: this.#receipt, delivery: null, catalogVersion }]
+    // A receipt has no replies. Commands that bypass the outbox leave none, so that a retry reaches their session, which has them.
+    const id = this.#commands.length > 0 && deferred.length === 0 ? null : this.#receipt
+    const receipts = id === null ? [] : [{ id, delivery: null, catalogVersion }]
     const hasPriority = members.some(({ priority }) => priority !== undefined)
     return {
       kind: this.#kind,

@@ -60,13 +60,16 @@ export function deleteRows(
         content,
         ...deleteKeys(call, collection, blockOfKeys(collection, named), counts !== undefined),
       }
+    const mustRunAlone = counts === 'byReading' && !isInMemory(call, collection, route.shards)
     return {
       shards: route.shards,
       shardValues: route.shardValues,
       content,
       deletesByFilter: named === null,
-      mustRunAlone: counts === 'byReading' && !isInMemory(call, collection, route.shards),
+      mustRunAlone,
       operationIn(attempt) {
+        // The frame will be returned unexecuted, and the table may be released, so select no row.
+        if (mustRunAlone) return { kind: 'delete', draft: attempt.draft, selection: [], limit, returned }
         const selection =
           partitionName === ''
             ? selectionIn(attempt, selected)

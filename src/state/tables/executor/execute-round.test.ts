@@ -19,7 +19,7 @@ import { finish } from '../task.ts'
 import { type Cell, cellAt } from '../values/cells.ts'
 import { type RowBlock, toBlock, valuesIn } from '../values/row-block.ts'
 import { digestOf } from './digest.ts'
-import type { Member, MemberOutcome, RoundFrame, RoundOutput } from './execute-round.ts'
+import type { Hold, Member, MemberOutcome, RoundFrame, RoundOutput } from './execute-round.ts'
 import type { ProgramStatement, RowFilter, RowOperation } from './program.ts'
 import { idsOfFields, type Table } from './table.ts'
 
@@ -108,10 +108,10 @@ class Views {
         this.#host.apply(shard, [storedBatch(++this.#sequence, decodeRecordBatch(bytesToBuffer(bytes)))])
   }
 
-  run(frames: readonly RoundFrame[], pending: Commands = []): RoundOutput {
+  run(frames: readonly RoundFrame[], pending: Commands = [], holds: readonly Hold[] = []): RoundOutput {
     const round = {
       frames,
-      shards: SHARDS.map((_, store) => ({ pending: batchesIn(pending, store), holds: [] })),
+      shards: SHARDS.map((_, store) => ({ pending: batchesIn(pending, store), holds })),
     }
     const request = {
       kind: 'round',
@@ -359,4 +359,14 @@ test('a count skips both the rows that its member has replaced and those that ea
   const members = [memberOf([write(1)]), memberOf([write(2), { kind: 'count', draft: 1, filter: where('') }])]
   const [[, counted] = []] = views.run([frameOf(members, 0)]).frames
   assert.deepEqual(counted?.kind === 'done' && counted.effects[1], [{ result: 2 }])
+})
+
+test('a write ignores a hold only once it has waited for the length of its lease', () => {
+  const views = new Views(TABLES)
+  const frame = frameOf([{ ...memberOf([put(1, [1, null, null, null])]), isLinked: false }], 0)
+  const hold: Hold = { owner: 1, ticket: 1, leaseMs: 8_000, reads: 'all' }
+  assert.deepEqual(
+    [0, 5_000, 8_000].map((waitedMs) => views.run([{ ...frame, waitedMs }], [], [hold]).frames[0]?.[0]?.kind),
+    ['deferred', 'deferred', 'done'],
+  )
 })
