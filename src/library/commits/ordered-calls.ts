@@ -82,11 +82,15 @@ export class OrderedCalls {
     const changes = member[3]
     const canJoin =
       signal === undefined && changes.length <= MEMBER_STATEMENTS_MAX && !this.#sender.backoff.skips()
-    // Wait one microtask for further commits. This uses a promise, because fake timers replace `nextTick` and `queueMicrotask`.
-    if (!this.#isScheduled) void Promise.resolve().then(this.#advance)
-    this.#isScheduled = true
     const call = (): Promise<unknown> => sendAlone(this.#transport, member, signal)
-    return this.#hold(changes.length === 0 ? 'keys' : 'frame', call, canJoin ? member : null, true)
+    const result = this.#hold(changes.length === 0 ? 'keys' : 'frame', call, canJoin ? member : null, true)
+    if (!canJoin) this.#advance()
+    else if (!this.#isScheduled) {
+      // Wait one microtask for further commits. This uses a promise, because fake timers replace `nextTick` and `queueMicrotask`.
+      this.#isScheduled = true
+      void Promise.resolve().then(this.#advance)
+    }
+    return result
   }
 
   /** Sends the commits that wait only for the next microtask, so that another write does not overtake them. */

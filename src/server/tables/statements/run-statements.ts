@@ -36,7 +36,7 @@ export const VIEW_BYTES_MAX: number = 2 * 1024 * 1024
 /** Executes a program and discards its writes. `attempts` has its shards, in the order of their drafts. */
 export async function runStatements(attempts: readonly ShardAttempt[], program: Program): Promise<Execution> {
   attempts[0]?.call.tracked?.onProgram(attempts, program)
-  const read = attempts.filter((attempt) => readsShard(program, attempt))
+  const read = attempts.filter(({ table }, draft) => readsShard(program, draft, table))
   if (read.length > 0)
     await (read.length === 1 ? read[0]?.begin() : Promise.all(read.map((one) => one.begin())))
   if (read.length > 0 && givenBytesOf(program) <= VIEW_BYTES_MAX / 2) {
@@ -65,7 +65,7 @@ export async function runStatements(attempts: readonly ShardAttempt[], program: 
   return runOnGateway(executeProgram(program, stores), stores)
 }
 
-function readsShard({ statements, goal, isLinked }: Program, { draft, table }: ShardAttempt): boolean {
+function readsShard({ statements, goal, isLinked }: Program, draft: number, table: Table): boolean {
   return (
     isLinked === true ||
     statements.some(({ operations }) =>
