@@ -239,7 +239,13 @@ const BUGS: readonly Mutant[] = [
   {
     name: 'retried-insert-reports-new-keys',
     source: 'the retry of an autoID insert returns keys that no row has',
-    edits: [edit('src/server/tables/commits/split-write.ts', 'keyed.firstKey = decided', '')],
+    edits: [
+      edit(
+        'src/server/tables/commits/split-write.ts',
+        'keyed.firstKey = (this.#effects.get(deciding) as AppliedEffect).result',
+        '',
+      ),
+    ],
   },
 ]
 

@@ -50,7 +50,11 @@ async function countExecutions(seed: string, { call, costMs, pauseMs }: Burst): 
         unfinished -= 1
       }
       one.views.ask = async (shard, request, since, signal) => {
-        if (inspect(request, { depth: null }).includes('424242')) {
+        // A round of the commit queue executes the calls of several members in turn.
+        const members =
+          request.kind === 'round' ? request.round.frames.flatMap((one) => one.members) : [request]
+        for (const member of members) {
+          if (!inspect(member, { depth: null }).includes('424242')) continue
           if (request.isBrief) return DECLINED
           if (executions++ === 0 && pauseMs !== undefined) void pause(one, pauseMs)
           queue.push(execute(queue.at(-RUNNING_MAX)))

@@ -7,7 +7,7 @@ import type { SimNode } from '../../cluster/sim-node.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const TABLE = { schema: { n: 'integer' } } as const
-const WRITES = /^(write|update|delete|change|preview|transact)/
+const WRITES = /^(rowCommits|preview)/
 
 const raftOf = (node: SimNode, gid: number) => node.replicas.find(({ group }) => group === gid)?.raft
 const leaderOf = ({ nodes }: SimCluster, gid = 1): SimNode =>

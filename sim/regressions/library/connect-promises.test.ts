@@ -94,13 +94,15 @@ test('every kind of call ends when no node answers, with outcomeUnknown only if 
   runConnected({ seed: 'deadlines', nodes: 1, node }, async ({ cluster, connect, wait }) => {
     const db = await connect(undefined, { deadlineMs: 2_000 })
     const rows = await db.tables.create('rows', { dimension: 2 })
-    await db.keys.get('k')
+    // A commit with rows is not sent until the earlier key calls of its handle have ended.
+    const committer = await connect(undefined, { deadlineMs: 2_000 })
+    await Promise.all([db.keys.get('k'), committer.keys.get('k')])
     const codes = (): Promise<unknown[]> =>
       Promise.all(
         [
           rows.search([1, 2]),
           db.keys.set('k', 1),
-          db.atomic().upsertRows(rows, [ROW]).commit(),
+          committer.atomic().upsertRows('rows', [ROW]).commit(),
           rows.insert([ROW]),
           db.tables.create('other', { dimension: 2 }),
           db.tables.drop('rows'),

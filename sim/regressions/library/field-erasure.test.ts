@@ -98,6 +98,8 @@ test('a retry receipt with returned rows is erased once it has expired, without 
 test('the stored reply of a forwarded write is erased once its session has expired', async (t) => {
   // A follower then forwards its writes under a session, as a node without a replica does.
   t.mock.method(Group.prototype, 'follows', () => false)
+  // It also runs the write in its own commit queue, as it does during an election.
+  t.mock.method(ShardRouter.prototype, 'leaderOf', () => null)
   const scenario = await startScenario({ seed: 'replies', nodes: 2 })
   const { cluster, settle } = scenario
   const leader = leaderOf(scenario)

@@ -288,7 +288,7 @@ scenario('a write does not overtake a large read of the same tick', async ({ db,
     await batch(() => [read(db, 'a').then((found) => found === text), table.count(), table.delete([1])]),
     {
       results: [true, 1, 1],
-      sent: ['get', 'count', 'delete'],
+      sent: ['get', 'count', 'rowCommits'],
     },
   )
 })
@@ -313,7 +313,7 @@ scenario('no form of write overtakes a large read whose batch is in flight', asy
       read(db, 'b'),
       new Promise<void>(afterTick).then(() => write(db)),
     ])
-    assert.deepEqual(sent, ['readBatch', 'get', operation])
+    assert.deepEqual(sent, ['readBatch', 'get', operation === 'drop' ? 'drop' : 'rowCommits'])
     assert.deepEqual(results.slice(0, 2), [true, 'b'], operation)
   }
 })

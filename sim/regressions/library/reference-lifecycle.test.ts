@@ -72,8 +72,10 @@ async function assertEnforced({ posts, comments }: Blog): Promise<void> {
 
 scenario(
   'a rule that is added while writes continue leaves no orphan',
-  async ({ db, blog, connect, wait }) => {
+  async ({ db, blog, connect, wait }, t) => {
     await blog(null)
+    // These tables are small, so the check of their rows would otherwise end before the second write.
+    intercept(t, VALIDATION, (proceed) => wait(500).then(proceed))
     const { tables } = await connect()
     const [posts, comments] = [tables.get('posts'), tables.get('comments')]
     let [isAdded, id] = [false, 100]

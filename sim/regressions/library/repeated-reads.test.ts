@@ -1,4 +1,4 @@
-/** When a commit repeats the reads of its transaction, and that equal rows then have equal digests. */
+/** A commit repeats the reads of its transaction once, and equal rows then have equal digests. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ShardView } from '../../../src/state/tables/view/shard-view.ts'
@@ -7,7 +7,7 @@ import { runConnected } from './connect-scenario.ts'
 const TABLE = { schema: { n: 'integer', note: 'string?' } } as const
 
 for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range': { n: { gt: 998 } } }))
-  test(`a commit repeats a costly read with ${kind} only if a matching row has changed`, ({ mock }) =>
+  test(`a callback that has read with ${kind} runs again only if the result has changed`, ({ mock }) =>
     runConnected({ seed: kind, nodes: 1 }, async ({ connect }) => {
       const db = await connect()
       const outside = await (await connect()).tables.create('rows', TABLE)
@@ -23,11 +23,11 @@ for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range
         })
         return { ...result, repeats: queries.callCount() - result.attempts }
       }
-      assert.deepEqual(await after(() => {}), { attempts: 1, found: 1, repeats: 0 })
+      assert.deepEqual(await after(() => {}), { attempts: 1, found: 1, repeats: 1 })
       assert.deepEqual(await after(() => outside.update([1], { n: 2 })), {
         attempts: 1,
         found: 1,
-        repeats: 0,
+        repeats: 1,
       })
       assert.deepEqual(await after(() => outside.update([999], { note: 'unread' })), {
         attempts: 1,
@@ -37,9 +37,9 @@ for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range
       assert.deepEqual(await after(() => outside.update([1], { n: 999 })), {
         attempts: 2,
         found: 2,
-        repeats: 1,
+        repeats: 2,
       })
-      assert.deepEqual(await after(() => outside.delete([999])), { attempts: 2, found: 1, repeats: 1 })
+      assert.deepEqual(await after(() => outside.delete([999])), { attempts: 2, found: 1, repeats: 2 })
     }))
 
 test('a transaction that reads its own rows commits at once', () =>

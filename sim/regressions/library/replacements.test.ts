@@ -13,6 +13,7 @@ import { ShardRouter } from '../../../src/server/tables/shard-router.ts'
 import { shardId } from '../../../src/state/tables/shard/shard-records.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
 import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
+import { place } from '../queue/queue-scenario.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 import { intercept } from './intercept.ts'
 import { beforeProposal } from './proposals.ts'
@@ -123,21 +124,35 @@ test('the retry of a write to the replaced rows does not reach the restored ones
   }))
 
 test('a write that the seal divides is not retried, and leaves the restored rows unchanged', (t) =>
-  afterMistake(async ({ db, wait }) => {
+  afterMistake(async (scenario) => {
+    const { db, wait } = scenario
     const notes = await db.tables.create('notes', {
       shardBy: 'tenant',
       schema: { tenant: 'integer', value: 'integer' },
     })
     await notes.insert(Array.from({ length: 64 }, (_, id) => ({ id, tenant: id, value: 0 })))
+    // A write is atomic within a Raft group, so only shards in different groups can divide it.
+    await place(scenario, 'ADDGROUP')
+    await place(scenario, 'REBALANCE', 'BUCKETS')
     await db.snapshots.create('notes', 'good')
     const update = (): Promise<number> => notes.updateMany({ where: { value: 0 } }, { value: increment(1) })
     const divided = Promise.withResolvers<number>()
-    // The first shard is sealed after the write, and the others before it.
-    intercept(t, SEAL, async (proceed) => {
-      await wait(200)
-      divided.resolve(update())
-      return wait(500).then(proceed)
-    })
+    // The shards of the first group are sealed after the write, and the others before it.
+    let sealing: Promise<void> | undefined
+    // oxlint-disable-next-line typescript/unbound-method -- called with its receiver below
+    const { ask } = ShardRouter.prototype
+    t.mock.method(
+      ShardRouter.prototype,
+      'ask',
+      function (this: ShardRouter, ...args: Parameters<typeof ask>) {
+        if (!SEAL[2].test(JSON.stringify(args)) || this.groupOf(args[0]) !== 1) return ask.apply(this, args)
+        sealing ??= wait(200).then(() => {
+          divided.resolve(update())
+          return wait(500)
+        })
+        return sealing.then(() => ask.apply(this, args))
+      },
+    )
     await Promise.all([
       db.snapshots.restore({ table: 'notes', snapshot: 'good' }, 'notes', { replace: true }),
       assert.rejects(divided.promise, { code: 'partlyWritten', message: /was replaced during the write/ }),

@@ -87,12 +87,12 @@ for (const [controlLeader, which] of ['the same', 'another'].entries())
       assert.deepEqual({ get, transaction }, { get: 1, transaction: 4 })
     }))
 
-test('a follower reads in one peer round trip, and updates in four', () =>
+test('a follower reads in one peer round trip, and updates in three', () =>
   runConnected({ seed: 'trips', nodes: 3, node }, async (scenario) => {
     await moveLeader(scenario, 0, 0)
     await moveLeader(scenario, 1, 0)
     const { get, update, transaction } = await countTrips(scenario, 'n2')
-    assert.deepEqual({ get, update, transaction }, { get: 1, update: 4, transaction: 6 })
+    assert.deepEqual({ get, update, transaction }, { get: 1, update: 3, transaction: 5 })
   }))
 
 test('updates that queue for a row on its leader see each other, and so need no further trips', () =>
@@ -104,7 +104,7 @@ test('updates that queue for a row on its leader see each other, and so need no 
     delayPeers(scenario)
     const startedMs = scheduler.nowMs
     await Promise.all([1, 2, 3].map(() => counters.update([1, 2], { hits: increment(1) })))
-    assert.equal(Math.round((scheduler.nowMs - startedMs) / ROUND_TRIP_MS), 4)
+    assert.equal(Math.round((scheduler.nowMs - startedMs) / ROUND_TRIP_MS), 2)
     assert.equal((await counters.get([1]))[0]?.hits, 3)
   }))
 

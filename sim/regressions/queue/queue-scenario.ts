@@ -68,9 +68,9 @@ export async function place({ cluster, wait }: ConnectScenario, ...words: readon
   for (let command = words; ; command = ['SHOW']) {
     const reply = await client.call('HOLDFAST.PLACEMENT', ...command)
     assert(reply.kind === 'bulk', JSON.stringify(reply))
-    const { moves, changes } = JSON.parse(reply.text) as Record<'moves' | 'changes', unknown[]>
+    const { moves, bucketMoves = [], changes } = JSON.parse(reply.text) as Record<string, unknown[]>
     await wait(100)
-    if (moves.length + changes.length === 0) return client.close()
+    if ([moves, bucketMoves, changes].flat().length === 0) return client.close()
   }
 }
 
