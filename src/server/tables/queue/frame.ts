@@ -112,9 +112,13 @@ export type FrameReply =
   /** The frame cannot run as one unit, for example because its shards are in several Raft groups. */
   | { readonly kind: 'split' }
 
-/** Differs between two versions of a collection if the operations that were planned for one do not fit the other. */
+/**
+ * Differs between two versions of a collection if the operations that were planned for one do not fit the other. That includes a
+ * release: a lookup in a released table returns only keys, so an update would erase the other fields.
+ */
 export function planRevisionOf(collection: Collection): string {
-  return `${collection.schema.revision ?? 0} ${collection.nextFieldId} ${constraintsOf(collection).revision}`
+  const { schema, nextFieldId, loaded } = collection
+  return `${schema.revision ?? 0} ${nextFieldId} ${constraintsOf(collection).revision} ${loaded !== null}`
 }
 
 /** Whether all tables of the frame still exist, in the versions for which it was planned. */
