@@ -17,8 +17,8 @@ const PAUSE_MS_MAX = 100
 export async function planAgain<Result>(
   { clock, random }: Pick<Call, 'clock' | 'random'>,
   attempt: (sending: Sending, isRetry: boolean) => Promise<Result | null>,
+  sending: Sending = { mayHaveApplied: false },
 ): Promise<Result> {
-  const sending = { mayHaveApplied: false }
   const startedMs = clock.monotonicMs()
   for (let retries = 0; ; retries++) {
     try {

@@ -17,6 +17,7 @@ import { RequestError } from '../../../state/tables/request/request-error.ts'
 import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
 import type { Frame, FrameReply } from '../queue/frame.ts'
 import { effectOfReceipt } from '../queue/notes.ts'
+import type { Sending } from '../queue/queued-frame.ts'
 import type { Call } from '../service/call.ts'
 import { isSchemaChange } from '../service/read-rows.ts'
 import type { RowPlan } from '../statements/row-plan.ts'
@@ -46,6 +47,8 @@ export class SplitWrite {
   readonly #effects = new Map<number, AppliedEffect>()
   /** The gateway's own tag. It recognises a frame that is forwarded again if the client's tag could not. */
   #ownTag: RequestTag | null = null
+  /** The shards that an attempt without a known outcome may have written. The doubt outlasts a split of their part. */
+  readonly #inDoubt = new Set<number>()
   /** Set if generated keys decide the shard of each row, and a retry must find the first of them. */
   #keyed: { readonly deciding: number; firstKey: number } | null = null
 
@@ -166,13 +169,17 @@ export class SplitWrite {
   /** Resolves with the shards that now have their effects: all, those that an earlier attempt has written, or none if it must be split. */
   #applyPart(first: Part): Promise<readonly number[]> {
     const call = this.#call
-    return planAgain(call, async (sending, isRetry) => {
+    const sending = { mayHaveApplied: first.numbers.some((number) => this.#inDoubt.has(number)) }
+    const attempt = async (_: Sending, isRetry: boolean): Promise<readonly number[] | null> => {
       const part = isRetry ? await this.#prepareAgain(first.numbers) : first
       const frame = this.#frameOf(part)
       if (part.numbers.length > 1 && frame.bytes > TOGETHER_BYTES_MAX) return []
       call.tracked?.onProgram(part.attempts.all, part.program)
-      return this.#settle(part, await call.queues.submit(frame, call, sending))
-    })
+      const reply = await call.queues.submit(frame, call, sending)
+      if (sending.mayHaveApplied) for (const number of part.numbers) this.#inDoubt.add(number)
+      return this.#settle(part, reply)
+    }
+    return planAgain(call, attempt, sending)
   }
 
   async #prepareAgain(numbers: readonly number[]): Promise<Part> {
