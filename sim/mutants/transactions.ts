@@ -176,7 +176,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'rows-update-erases-new-field',
     'a write keeps a field that was added after it began',
     'src/server/tables/queue/frame.ts',
-    ' ${collection.nextFieldId}',
+    ' ${nextFieldId}',
     '',
   ),
   bug(

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../base/bytes.ts'
 import { inDatabase } from '../../redis/acl/authorize-request.ts'
-import type { ParsedCommand, ParsedTransaction } from '../../redis/data-request.ts'
+import { internalCommand, type ParsedCommand, type ParsedTransaction } from '../../redis/data-request.ts'
 import type { MemberRequest } from '../../server/tables/commits/commit-request.ts'
 import type { AtomicCommand, WatchedKey } from '../../state/keys/command.ts'
 import type { ErrorReply, Reply } from '../../state/keys/reply.ts'
@@ -44,6 +44,13 @@ function watchOf(check: Check): WatchedKey {
   return { key, revision: revision ?? ABSENT_REVISION }
 }
 
+/** A `keys.revision()` joins a frame as `holdfast.watch`, which is not in the table of the Redis port. It needs the privilege for WATCH. */
+function parseCommandOfCommit(args: readonly ByteString[]): ParsedCommand | ErrorReply {
+  const entry = resolveCommand(args)
+  if (entry.kind !== 'error') return parseCommand(entry, args)
+  return args[0] === 'holdfast.watch' && args.length === 2 ? internalCommand(args) : entry
+}
+
 /** Parses and authorizes the checks and commands of a commit, or returns the result that refuses it. */
 export function parseKeyChanges(
   { keys }: OperationContext,
@@ -55,9 +62,9 @@ export function parseKeyChanges(
   if (checks.length + given.length === 0) return { checks: [], commands: [] }
   const commands: ParsedCommand[] = []
   for (const args of given) {
-    const entry = resolveCommand(args)
-    if (entry.kind === 'error') return { kind: 'commandFailed', position: commands.length, error: entry }
-    commands.push(parseCommand(entry, args))
+    const command = parseCommandOfCommit(args)
+    if (command.kind === 'error') return { kind: 'commandFailed', position: commands.length, error: command }
+    commands.push(command)
   }
   const request: ParsedTransaction = { kind: 'transaction', watches: checks.map(watchOf), commands }
   const refusal = keys.refusalOf(request)
@@ -75,9 +82,9 @@ export function requestOfCommand({
   atomic,
 }: AtomicCommand): ParsedTransaction {
   const parsed = commands.map((args, at): ParsedCommand => {
-    const entry = resolveCommand(args)
-    assert(entry.kind !== 'error', 'the command was resolved before')
-    return { kind: 'command', mayBeStale: false, info: entry.info, args, database: databases?.[at] ?? 0 }
+    const command = parseCommandOfCommit(args)
+    assert(command.kind !== 'error', 'the command was resolved before')
+    return { ...command, database: databases?.[at] ?? 0 }
   })
   return {
     kind: 'transaction',

@@ -5,7 +5,6 @@
 
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Member } from '../../api/operations/commit-operations.ts'
-import type { ByteString } from '../../base/bytes.ts'
 import { DropSignal } from '../abortable.ts'
 import { CHANGES_NO_TABLE } from '../read-batches.ts'
 import { CLOSED, type NodeTransport, type Transport } from '../transport.ts'
@@ -26,7 +25,7 @@ export function sendInFrames(transport: NodeTransport): Transport {
     if (KEY_OPERATIONS.has(operation))
       return ordered.run(
         () => send(...request),
-        operation === 'command' && request.length === 2 ? (request[1] as ByteString[]) : undefined,
+        request.length === 2 ? (request as [string, unknown]) : undefined,
       )
     if (operation !== 'change' && operation !== 'commit' && operation !== 'transact') {
       // A schema change must not overtake the writes that were called before it.

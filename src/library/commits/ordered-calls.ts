@@ -3,15 +3,14 @@
  * order for key calls, and for a commit of only keys. A frame passes through a commit queue instead, and may be returned
  * unexecuted, so a later call could overtake it.
  *
- * Nothing is therefore in flight beside a frame of commits. The calls that arrive meanwhile form the next frame, and the plain key
- * writes between two commits become members too, so that a mix of both still shares its WAL syncs.
+ * Nothing is therefore in flight beside a frame of commits. The calls that arrive meanwhile form the next frame, and the short key
+ * calls between two commits become members too, so that a mix of both still shares its WAL syncs.
  */
 
 import assert from 'node:assert/strict'
 import type { CommitResult, Member } from '../../api/operations/commit-operations.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
-import type { ByteString } from '../../base/bytes.ts'
 import { Queue } from '../../base/containers/queue.ts'
 import { hasCrossRouteDependency } from '../../state/keys/outbox/command-dependencies.ts'
 import type { DropSignal } from '../abortable.ts'
@@ -25,6 +24,7 @@ import {
   settle,
   type Waiting,
 } from './frame-sender.ts'
+import { type KeyMember, KeyMembers } from './key-members.ts'
 
 type Commit = Extract<Member, readonly ['commit', ...unknown[]]>
 /** Any number of `keys` calls may be in flight together, or else one `frame`. */
@@ -38,23 +38,17 @@ type Held = Waiting & {
   readonly bytes: number
   /** Set while the call may join a frame. */
   member: Commit | null
+  /** Set for a key call that can be a member. */
+  readonly resultOf: KeyMember['resultOf'] | undefined
 }
 
-/** The key commands that may become members. Each is a write with a short reply, and behaves alike inside a commit. */
-const MEMBER_COMMANDS: ReadonlySet<string> = new Set([
-  'set',
-  'del',
-  'incrby',
-  'hset',
-  'pexpire',
-  'holdfast.qadd',
-])
 /** Fewer commits of only keys are sent separately, because a frame would save too little to delay other calls. */
 const KEY_COMMITS_MIN = 3
 
 export class OrderedCalls {
   readonly #transport: NodeTransport
   readonly #sender: FrameSender
+  readonly #keyMembers = new KeyMembers()
   readonly #held = new Queue<Held>()
   #kind: Kind = 'keys'
   #running = 0
@@ -68,11 +62,15 @@ export class OrderedCalls {
     this.#sender = new FrameSender(transport)
   }
 
-  /** Runs a key call in call order. `call` must not throw synchronously. `words` are its command, unless it must be sent as it is. */
-  run(call: () => Promise<unknown>, words?: readonly ByteString[]): Promise<unknown> {
+  /** Runs a key call in call order. `call` must not throw synchronously. It may join a frame only if its `request` is given. */
+  run(
+    call: () => Promise<unknown>,
+    request?: readonly [operation: string, argument: unknown],
+  ): Promise<unknown> {
     if (this.#held.length === 0 && this.#mayStart('keys')) return this.#start('keys', call)
-    const isPlain = words !== undefined && MEMBER_COMMANDS.has(words[0] ?? '')
-    const result = this.#hold('keys', call, isPlain ? ['commit', [], [words], []] : null, false)
+    const joining = (request && this.#keyMembers.of(...request)) ?? null
+    const member: Commit | null = joining && ['commit', [], joining.commands, []]
+    const result = this.#hold('keys', call, member, false, joining?.resultOf)
     if (!this.#isScheduled) this.#advance()
     return result
   }
@@ -103,13 +101,19 @@ export class OrderedCalls {
     return this.#held.length === 0 && this.#mayStart('keys') ? null : this.run(async () => {})
   }
 
-  #hold(kind: Kind, given: Held['call'], candidate: Held['member'], isCommit: boolean): Promise<unknown> {
+  #hold(
+    kind: Kind,
+    given: Held['call'],
+    candidate: Held['member'],
+    isCommit: boolean,
+    resultOf?: KeyMember['resultOf'],
+  ): Promise<unknown> {
     const call = this.#transport.startDeadline?.(given) ?? given
     const bytes = candidate === null ? 0 : sizeOf(candidate)
     const member = bytes <= MEMBER_BYTES_MAX ? candidate : null
     if (member !== null && isCommit) this.#heldCommits += 1
     return new Promise((resolve, reject) =>
-      this.#held.push({ kind, call, isCommit, bytes, member, resolve, reject }),
+      this.#held.push({ kind, call, isCommit, bytes, member, resultOf, resolve, reject }),
     )
   }
 
@@ -200,9 +204,8 @@ export class OrderedCalls {
       try {
         const answers = await this.#sender.send(members, this.#sender.routes.placementOf(namesIn(members)))
         for (const [at, held] of part.entries()) {
-          // A key call has the reply of its command as its result.
           const resolve = (result: unknown): void =>
-            held.resolve(held.isCommit ? result : replyOf(result as CommitResult))
+            held.resolve(held.resultOf ? resultOfKeyCall(result as CommitResult, held.resultOf) : result)
           if (!settle({ resolve, reject: held.reject }, answers[at])) returned.add(held)
         }
       } catch (error) {
@@ -245,9 +248,9 @@ function namesIn(members: readonly Commit[]): string[] {
   return members.flatMap(([, , , changes]) => changes.map(([, name]) => name))
 }
 
-function replyOf(result: CommitResult): unknown {
+function resultOfKeyCall(result: CommitResult, resultOf: KeyMember['resultOf']): unknown {
   return result.kind === 'committed'
-    ? result.replies[0]
+    ? resultOf(result.replies)
     : result.kind === 'commandFailed'
       ? result.error
       : result

@@ -30,12 +30,15 @@ export function refusalOf(
 }
 
 function plainCommandsOf(request: DataRequest): readonly (readonly ByteString[])[] {
-  if (request.kind === 'command')
-    return [WATCH_STEPS.has(request.info.name) ? request.args.with(0, 'watch') : request.args]
+  if (request.kind === 'command') return [plainCommandOf(request)]
   const watches = request.watches.map(({ key }) => ['watch', key])
   // A commit of rows alone needs only their grants.
   if (request.watches.length + request.commands.length === 0) return []
-  return [...watches, ['multi'], ...request.commands.map(({ args }) => args), ['exec']]
+  return [...watches, ['multi'], ...request.commands.map(plainCommandOf), ['exec']]
+}
+
+function plainCommandOf({ info, args }: ParsedCommand): readonly ByteString[] {
+  return WATCH_STEPS.has(info.name) ? args.with(0, 'watch') : args
 }
 
 export function inDatabase(request: DataRequest, database: number): DataRequest {
