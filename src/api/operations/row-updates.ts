@@ -3,13 +3,11 @@
  * application often passes the key along with the other fields, so this module separates the two.
  */
 
-import { sha256Hex } from '../../base/checksum.ts'
 import { resolveAssignment, type UpdateOptions } from '../../server/tables/statements/update-rows.ts'
 import type { UpsertByOptions } from '../../server/tables/statements/upsert-by.ts'
 import type { Collection } from '../../state/tables/catalog/collections.ts'
 import type { Field, Schema } from '../../state/tables/schema.ts'
 import { isKeyField } from '../../state/tables/sharding.ts'
-import { withEncoding } from '../../state/tables/values/value-codec.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { rowSource } from './row-encoding.ts'
@@ -56,7 +54,7 @@ export function resolveUpdates(
     !updates.every(isPlainObject)
   )
     throw invalidArgument('update must have the new values for each row, or one set of them for all')
-  const assignments = updates.map((update, at) => {
+  return updates.map((update, at) => {
     const { keys, values } = splitKeys(what, collection.schema, update)
     for (const key of keys)
       if (
@@ -65,10 +63,6 @@ export function resolveUpdates(
         )
       )
         refuseKeyChange(what, key)
-    return resolveAssignment(collection, rowSource([values], required), update.increments ?? []).assignment
+    return resolveAssignment(collection, rowSource([values], required), update.increments ?? [])
   })
-  return {
-    assignments,
-    digest: () => withEncoding(updates, (bytes, length) => sha256Hex(bytes.subarray(0, length))),
-  }
 }

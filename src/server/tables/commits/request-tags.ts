@@ -58,15 +58,13 @@ export function requestIdOf({ requestId, metadata }: Call): string {
   )
 }
 
-/** Derives the tag from the client's request ID and the content. Returns null if the client sent no ID. */
+/** Derives the tag from the content and the client's request ID, which the call must have. */
 export async function explicitTag(
   call: Call,
   collection: Collection,
   content: RequestContent,
-): Promise<RequestTag | null> {
-  const id = requestIdOf(call)
-  if (id === '') return null
-  return { id: await digest(call, [id], stableContent(collection, content)), delivery: null }
+): Promise<RequestTag> {
+  return { id: await digest(call, [requestIdOf(call)], stableContent(collection, content)), delivery: null }
 }
 
 /**

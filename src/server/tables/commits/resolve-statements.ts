@@ -50,7 +50,6 @@ type Granted = { readonly request: RowRequest; readonly call: Call; readonly cat
 const NO_ROWS: RowPlan = {
   shards: [],
   shardValues: [],
-  content: () => ({ parameters: [], rows: null }),
   operationIn: () => assert.fail('a statement without rows has no shard'),
   summarize: () => ({ count: 0, rows: null }),
 }

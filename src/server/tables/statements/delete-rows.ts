@@ -37,13 +37,7 @@ export function deleteRows(
     const selected = selectRows('a delete', collection, given, limit)
     const { filter, named, route } = selected
     const content = (): RequestContent => ({
-      parameters: [
-        'Delete',
-        partitionName,
-        filter.expression,
-        [...filter.values],
-        ...(limit === undefined ? [] : [limit]),
-      ],
+      parameters: ['Delete', partitionName, filter.expression, [...filter.values]],
       rows: null,
     })
     // A view would also count the rows that a cascade deletes from the same table.
@@ -99,12 +93,7 @@ function inPartition({ collection }: ShardAttempt, { filter, named }: Selected, 
   return { ...rowFilterOf(collection, filter), partitions: [partitionOf(collection, name).id] }
 }
 
-function deleteKeys(
-  call: Call,
-  collection: Collection,
-  keys: RowBlock,
-  countsRows: boolean,
-): Omit<RowPlan, 'content'> {
+function deleteKeys(call: Call, collection: Collection, keys: RowBlock, countsRows: boolean): RowPlan {
   const { id, loaded, schema } = collection
   const route = routeRows(collection, keys)
   const { shards, shardValues } = route

@@ -5,7 +5,6 @@
  * They run beside the views as well as on the gateway, so they must not use any part of the node.
  */
 
-import assert from 'node:assert/strict'
 import type { Collection } from '../../../state/tables/catalog/collections.ts'
 import { tableOf, withKeyField } from '../../../state/tables/executor/table.ts'
 import { consecutiveRows } from '../../../state/tables/gather-rows.ts'
@@ -18,8 +17,6 @@ import { mergeEffects, type PurePlan } from './row-plan.ts'
 import { type RowsNamed, resolveSelection, rowFilterOf, selectionIn } from './select-rows.ts'
 import { routeValues, valuesOfFilter } from './shard-routing.ts'
 
-const NO_CONTENT = (): never => assert.fail('a read has no request tag')
-
 /** Plans a read by primary key. If `output` is null, it reads only the keys, for a count. */
 export function planLookup(collection: Collection, ids: RowsNamed, output: OutputFields | null): PurePlan {
   const selected = resolveSelection(collection, ids)
@@ -27,7 +24,6 @@ export function planLookup(collection: Collection, ids: RowsNamed, output: Outpu
   return {
     shards: selected.route.shards,
     shardValues: selected.route.shardValues,
-    content: NO_CONTENT,
     operationIn(attempt) {
       const { draft } = attempt
       const selection = selectionIn(attempt, selected)
@@ -53,7 +49,6 @@ export function planRowQuery(collection: Collection, request: QueryRequest, skip
   return {
     shards,
     shardValues,
-    content: NO_CONTENT,
     operationIn({ draft, collection: current }) {
       requireLoaded(current)
       const filter = rowFilterOf(current, request.filter)
@@ -78,7 +73,6 @@ export function planRowQuery(collection: Collection, request: QueryRequest, skip
 export function planAggregate(collection: Collection, filter: Filter, aggregation: Aggregation): PurePlan {
   return {
     ...routeValues(collection, valuesOfFilter(collection.schema, filter)),
-    content: NO_CONTENT,
     operationIn({ draft, collection: current }) {
       requireLoaded(current)
       return { kind: 'aggregate', draft, filter: rowFilterOf(current, filter), ...aggregation }

@@ -4,6 +4,7 @@
  * (docs/internals/design/collections/schema-changes.md).
  */
 
+import assert from 'node:assert/strict'
 import type { Collection } from '../../../state/tables/catalog/collections.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
 import { type Field, fieldNamed, namesOf } from '../../../state/tables/schema.ts'
@@ -49,9 +50,9 @@ export function taggedContent(
 ): [Collection, RequestContent] {
   const { revision, dropped, fields } = collection.schema
   const isSame = revision === undefined || (dropped === undefined && !fields.some(({ original }) => original))
-  if (isSame) return [collection, plan.content()]
-  const original = originalOf(collection)
-  return [original, (planIfValid(call, original, planner) ?? plan).content()]
+  const tagged = isSame ? collection : originalOf(collection)
+  const { content } = isSame ? plan : (planIfValid(call, tagged, planner) ?? plan)
+  return [tagged, content?.() ?? assert.fail('a Milvus write has content')]
 }
 
 /** Plans the statement, or returns null if it is invalid for this collection. */

@@ -27,8 +27,8 @@ export type StatementResult = {
 
 /** A validated statement and its shards, which are the same in every attempt. */
 export type RowPlan = Route & {
-  /** What the request tag of a single write covers. */
-  content(): RequestContent
+  /** What the request tag of a Milvus write covers. A statement that only the library sends has none. */
+  readonly content?: (() => RequestContent) | undefined
   /**
    * Set if applying the write twice would change its result. The gateway then tries to recognise a retry even without a
    * request ID.

@@ -12,7 +12,7 @@ import { timeZoneOf } from '../../../state/tables/request/property-values.ts'
 import type { Field } from '../../../state/tables/schema.ts'
 import { withoutKeyFields } from '../../../state/tables/sharding.ts'
 import { cellAt } from '../../../state/tables/values/cells.ts'
-import { type RowBlock, toBlock, toRows } from '../../../state/tables/values/row-block.ts'
+import { toBlock } from '../../../state/tables/values/row-block.ts'
 import { mergeEffects, type Planner } from './row-plan.ts'
 import { type RowsNamed, selectionIn, selectRows } from './select-rows.ts'
 import { type RowSource, writtenPartition } from './write-rows.ts'
@@ -25,12 +25,12 @@ export type UpdateOptions = {
   readonly returned?: readonly number[] | undefined
 }
 
-/** Validates new values and increments. `row` has the values as `source` has encoded them. */
+/** Validates new values and increments. */
 export function resolveAssignment(
   collection: Collection,
   source: RowSource,
   amounts: NonNullable<UpdateOptions['increments']>,
-): { readonly row: RowBlock; readonly assignment: Assignment } {
+): Assignment {
   const { schema, properties } = collection
   const { bySlot } = tableOf(collection)
   const row = toBlock(
@@ -42,7 +42,7 @@ export function resolveAssignment(
   )
   const changes = row.values.map((values, slot) => values && cellAt(bySlot[slot] as Field, values, 0))
   const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
-  return { row, assignment: { changes, increments } }
+  return { changes, increments }
 }
 
 /** `source` yields one row with the new values, without a primary key. */
@@ -52,22 +52,12 @@ export function updateRows(
   { increments: amounts = [], returned, limit }: UpdateOptions = {},
 ): Planner {
   return (_call, collection) => {
-    const { row, assignment } = resolveAssignment(collection, source, amounts)
+    const assignment = resolveAssignment(collection, source, amounts)
     const selected = selectRows('an update', collection, given, limit)
-    const { filter, route } = selected
+    const { route } = selected
     return {
       shards: route.shards,
       shardValues: route.shardValues,
-      content: () => ({
-        parameters: [
-          'UpdateRows',
-          filter.expression,
-          [...filter.values],
-          ...amounts,
-          ...(limit === undefined ? [] : [limit]),
-        ],
-        rows: toRows(collection.schema, row),
-      }),
       operationIn(attempt) {
         const { draft, collection: current } = attempt
         const selection = selectionIn(attempt, selected)

@@ -28,8 +28,8 @@ export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
   readonly by: Names
   /** Rows match by the table's key, whatever `by` names. */
   readonly isByKey: boolean
-  /** What a matched row takes instead of the given fields: one assignment for each row, or one for all. The request tag covers `digest`. */
-  readonly update?: { readonly assignments: readonly Assignment[]; readonly digest: () => string } | undefined
+  /** What a matched row takes instead of the given fields: one assignment for each row, or one for all. */
+  readonly update?: readonly Assignment[] | undefined
   /** The fields that each row has. */
   readonly given: readonly Names[]
   /** The fields of each row that only an insert sets. */
@@ -60,10 +60,7 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
     const { byShard } = routeRows(collection, block)
     return {
       ...plan,
-      content: () => ({
-        parameters: ['UpsertBy', options.by, ...(update ? [update.digest()] : [])],
-        rows: plan.content().rows,
-      }),
+      content: undefined,
       async operationIn(attempt) {
         const { draft, number } = attempt
         // The shard confirms the refusal, because an earlier attempt may have been applied before the constraint was dropped.
@@ -84,7 +81,7 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
           truncated: truncatedFields(fields, options, positions),
           keepsPartitions: !hasPartitionKey && partitions.length > 1,
           assigned: itemsInShard(assigned, positions),
-          updates: update && itemsInShard(update.assignments, positions),
+          updates: update && itemsInShard(update, positions),
         }
       },
       summarize: (effects) => ({

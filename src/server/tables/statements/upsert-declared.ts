@@ -35,11 +35,7 @@ export function upsertDeclared(
     const given = plan.summarize([]).rows as RowBlock
     return {
       ...plan,
-      // A retry must have the same request tag after another handle has added a field.
-      content: () => ({
-        parameters: ['UpsertDeclared'],
-        rows: toRows({ fields }, withFields(given, fields)),
-      }),
+      content: undefined,
       keepsNewFields: true,
       // While the write is under way, another handle may add a field and set it. The write is then planned again, and keeps that field too.
       operationIn(attempt) {

@@ -87,7 +87,7 @@ const NO_OPERATIONS: ArrayOperations = new Map()
 export function insertRows(source: RowSource, options: InsertOptions = {}): Planner {
   return (call, collection) => {
     const { schema, properties, shardCount } = collection
-    const { partitionName = '', onConflict = 'replace' } = options
+    const { partitionName = '' } = options
     const autoId = isEnabled(properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
     const rows = encodeGivenRows(source, schema, {
       autoId,
@@ -95,8 +95,7 @@ export function insertRows(source: RowSource, options: InsertOptions = {}): Plan
       timeZone: timeZoneOf(properties),
     })
     const partition = writtenPartition(collection, partitionName)
-    const parameters = onConflict === 'replace' ? ['Insert', partition] : ['Insert', partition, onConflict]
-    const insertion = { collection, rows, partition, options, parameters }
+    const insertion = { collection, rows, partition, options, parameters: ['Insert', partition] }
     if (hasField(rows, tableOf(collection).key)) return withGivenKeys(insertion, false)
     // A generated key is never taken, so only a unique constraint can conflict.
     const isFree = constraintsOf(collection).unique.length === 0
