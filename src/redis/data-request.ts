@@ -50,8 +50,6 @@ export type DataRequest = ParsedCommand | ParsedTransaction
 export type ReservedPosition = {
   /** Resolves when all earlier requests are submitted. */
   readonly reached: Promise<void>
-  /** Resolves when the holders of all earlier positions have ended. */
-  readonly earlierEnded: Promise<void>
   /** Submits an authorized request. Call it between `reached` and `release`. */
   execute(request: DataRequest): Promise<Reply>
   release(): void

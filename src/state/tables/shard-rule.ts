@@ -34,16 +34,6 @@ export function crossShardError(
   return null
 }
 
-/** `rows` are the rows, keys or IDs of a write that has been validated. */
-export function accessByRows(collection: Collection, rows: readonly unknown[]): Access {
-  const name = shardKeyOf(collection.schema)?.name ?? ''
-  const values = rows.map((row) => (typeof row === 'object' ? (row as Record<string, unknown>)[name] : row))
-  return {
-    collection,
-    shardValues: values.some((value) => value === undefined || value === null) ? null : values.map(String),
-  }
-}
-
 export function twoValuesError(name: string, first: string, second: string): StorageError {
   return refusal(
     { name },

@@ -11,7 +11,6 @@ export class PositionGate {
   readonly #next: Pick<PopGate, 'add' | 'isIdle'>
   /** Each entry proceeds and returns true, or returns false while it is a reserved position. */
   readonly #held = new Queue<() => boolean>()
-  #allEnded = Promise.resolve()
 
   constructor(next: Pick<PopGate, 'add' | 'isIdle'>) {
     this.#next = next
@@ -29,9 +28,6 @@ export class PositionGate {
   /** Reserves the next position until `use` releases it or ends. */
   async reserve<Result>(use: (position: ReservedPosition) => Promise<Result>): Promise<Result> {
     const reached = Promise.withResolvers<void>()
-    const ended = Promise.withResolvers<void>()
-    const earlierEnded = this.#allEnded
-    this.#allEnded = ended.promise
     let isReleased = false
     const proceed = (): boolean => {
       reached.resolve()
@@ -46,13 +42,11 @@ export class PositionGate {
     try {
       return await use({
         reached: reached.promise,
-        earlierEnded,
         execute: (request) => new Promise((resolve) => this.#next.add(request, resolve)),
         release,
       })
     } finally {
       release()
-      ended.resolve(earlierEnded)
     }
   }
 

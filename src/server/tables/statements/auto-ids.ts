@@ -69,7 +69,7 @@ export async function allocateRowIds(
     const range = [first, first + count - 1] as const
     const overlap = findOverlap(given, range)
     if (overlap === undefined) {
-      for (const attempt of attempts) guardGenerated(attempt, [range])
+      for (const attempt of attempts) attempt.generatedKeys.push(range)
       return { firstKey: first, onTakenKey: undefined }
     }
     if (overlap[1] < AUTO_ID_MIN_LIMIT) floor = overlap[1] + 1
@@ -104,7 +104,7 @@ export async function guardReserved(
   const given = await givenRanges(attempt)
   const ranges = rangesOf(generableKeys(attempt.table.schema, rows))
   if (ranges.some((range) => findOverlap(given, range))) return 'omit'
-  guardGenerated(attempt, ranges)
+  attempt.generatedKeys.push(...ranges)
   return undefined
 }
 
@@ -119,10 +119,6 @@ export function generableKeys(schema: Schema, rows: RowBlock): number[] {
 /** Makes the shard record that a client has chosen these keys. */
 export function guardGiven(attempt: ShardAttempt, keys: readonly number[]): void {
   if (constraintsOf(attempt.collection).givenKeysEnd !== undefined) attempt.givenKeys.push(...rangesOf(keys))
-}
-
-function guardGenerated(attempt: ShardAttempt, ranges: readonly KeyRange[]): void {
-  attempt.generatedKeys.push(...ranges)
 }
 
 function rangesOf(keys: readonly number[]): KeyRange[] {

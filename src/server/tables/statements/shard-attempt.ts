@@ -53,7 +53,6 @@ export class ShardAttempt<Context extends ReadContext = Call> {
   /** A write keeps the fields that it does not know, so it depends on the shard even if it reads no row. */
   keepsNewFields = false
   #begun: Promise<number> | null = null
-  #isOutdated: Promise<boolean> | null = null
 
   constructor(call: Context, collection: Collection, number: number, draft = 0) {
     this.call = call
@@ -80,14 +79,11 @@ export class ShardAttempt<Context extends ReadContext = Call> {
   }
 
   /** Whether a field was added or changed. A catalog that is read after the sequence has every field of the earlier batches. */
-  isOutdated(): Promise<boolean> {
+  async isOutdated(): Promise<boolean> {
     assert(this.sequence !== null, 'the catalog must be read after the sequence')
     const { id, nextFieldId, schema } = this.collection
-    this.#isOutdated ??= this.call.catalog.read().then((catalog) => {
-      const current = collectionWithId(catalog, id) ?? this.collection
-      return current.nextFieldId > nextFieldId || current.schema.revision !== schema.revision
-    })
-    return this.#isOutdated
+    const current = collectionWithId(await this.call.catalog.read(), id) ?? this.collection
+    return current.nextFieldId > nextFieldId || current.schema.revision !== schema.revision
   }
 }
 

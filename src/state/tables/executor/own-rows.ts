@@ -1,7 +1,7 @@
 /**
  * The rows that a program has written to one shard, and has not proposed yet. Later statements look them up by key or
- * by value, and a stale transaction must be rolled back. They are therefore kept as a list of versions that can be
- * truncated, with indexes that are built on demand.
+ * by value, and a statement that fails in another shard must be rolled back. They are therefore kept as a list of versions
+ * that can be truncated, with indexes that are built on demand.
  */
 
 import assert from 'node:assert/strict'

@@ -31,14 +31,10 @@ export const PROBE_ROWS = { single: 1_024, compound: 32 } as const
 
 /** Throws a `Rejection` if the draft would leave two rows with equal values. */
 export function* requireUnique(draft: Draft): Task<void> {
-  for (const rule of affectedConstraints(draft)) {
+  for (const rule of draft.table.unique.filter((one) => draft.affected.includes(one))) {
     const rows = [...draft.own.latest.values()].filter((row) => draft.isVisible(row))
     requireDistinct(draft.table, (yield* storedRivals(draft, rows, rule)).concat(rows), rule)
   }
-}
-
-function affectedConstraints({ table, affected }: Draft): UniqueRule[] {
-  return table.unique.filter((rule) => affected.includes(rule))
 }
 
 /** The primary key, in the form of a constraint. */
