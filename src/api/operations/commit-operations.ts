@@ -84,7 +84,7 @@ export function commitOperations(context: OperationContext): CommitOperations {
         return { answers: [['done', await writeAlone(caller, first[1])]] }
       const requests: MemberRequest[] = []
       for (const member of members) {
-        const request = requestOfMember(context, caller, member, requests.length)
+        const request = requestOfMember(context, caller, member)
         if ('rows' in request) requests.push(request)
         else if (members.length === 1) return { answers: [['done', request]] }
         else throw invalidArgument('a member of the frame has an invalid or denied command')
@@ -124,12 +124,11 @@ function requestOfMember(
   context: OperationContext,
   caller: ServiceClient,
   given: Member,
-  member: number,
 ): MemberRequest | KeysRefused {
   if (given[0] === 'change')
     return {
       kind: 'write',
-      rows: [requestOf(caller, given[1], { kind: 'framed', member })],
+      rows: [requestOf(caller, given[1], { kind: 'framed' })],
       checks: [],
       commands: [],
     }
@@ -144,7 +143,7 @@ function requestOfMember(
     if ('kind' in keys) return keys
     return {
       kind: 'commit',
-      rows: changes.map((change) => requestOf(caller, change, { kind: 'commit', member })),
+      rows: changes.map((change) => requestOf(caller, change, { kind: 'commit' })),
       ...keys,
     }
   }
@@ -163,7 +162,7 @@ function requestOfMember(
   const own = priority && { owner: priority.owner, ticket: priority.ticket, attemptMs: priority.attemptMs }
   return {
     kind: 'transaction',
-    rows: requestsOf(caller, statements, member),
+    rows: requestsOf(caller, statements),
     isAborted,
     priority: own,
     ...keys,

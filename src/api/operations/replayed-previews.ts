@@ -33,7 +33,7 @@ export function replayOperations(caller: ServiceClient): ReplayOperations {
       checkStatements(earlier)
       const drawn: Drawn = {}
       const last = statementRequest(caller, statement, drawn, { kind: 'transaction' })
-      const requests = [...requestsOf(caller, joinDeletes(earlier), 0), last]
+      const requests = [...requestsOf(caller, joinDeletes(earlier)), last]
       const run: Action<OfCollection, Preview> = async (call) => {
         for (;;) {
           const resolved = await resolveStatements(call, requests, null)

@@ -54,7 +54,6 @@ export function statementRequest(
     output,
     compared,
     expected: use.expected,
-    member: use.member,
   }
 }
 
@@ -79,7 +78,7 @@ export function checkStatements(statements: Statements): void {
     throw invalidArgument(`a transaction has an array of at most ${STATEMENTS_MAX} statements`)
 }
 
-export function requestsOf(caller: ReadClient, statements: Statements, member: number): RowRequest[] {
+export function requestsOf(caller: ReadClient, statements: Statements): RowRequest[] {
   return statements.map(([statement, observed]) => {
     const drawn: Drawn = (observed === 'staged' ? null : observed) ?? {}
     const expected = expectedOf(statement, observed)
@@ -87,7 +86,6 @@ export function requestsOf(caller: ReadClient, statements: Statements, member: n
       kind: 'transaction',
       firstKey: drawn.firstKey,
       expected,
-      member,
     })
   })
 }

@@ -48,20 +48,17 @@ export class CallTotals {
       if (collection !== null) this.#count(collection.id, call, call.shards, tookMs, isSlow)
       return
     }
-    // Each transaction of a group counts once for each of its tables. Its statements are consecutive.
+    // Each member of a frame counts once for each of its tables.
     const lastMembers = new Map<number, number>()
-    for (const {
-      collection: { id },
-      shards,
-      request: { member = 0 },
-    } of commit.statements) {
-      const last = lastMembers.get(id)
-      if (last === member) continue
-      lastMembers.set(id, member)
-      const entry = this.#count(id, call, shardMask(shards), tookMs, isSlow)
-      if (commit.staleMembers.includes(member)) entry.conflicts += 1
-      if (last === undefined) entry.rowsExamined += commit.examined.get(id) ?? 0
-    }
+    for (const [member, statements] of commit.members.entries())
+      for (const { collection: table, shards } of statements) {
+        const last = lastMembers.get(table.id)
+        if (last === member) continue
+        lastMembers.set(table.id, member)
+        const entry = this.#count(table.id, call, shardMask(shards), tookMs, isSlow)
+        if (commit.staleMembers.includes(member)) entry.conflicts += 1
+        if (last === undefined) entry.rowsExamined += commit.examined.get(table.id) ?? 0
+      }
   }
 
   merge(other: CallTotals): void {

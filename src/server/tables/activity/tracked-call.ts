@@ -31,11 +31,7 @@ export const NO_ORDER: readonly OrderKey[] = []
 
 export type Caller = { readonly principal: Principal; readonly origin: Origin }
 type Shard = { readonly collection: Collection; readonly number: number }
-type Statement = {
-  readonly collection: Collection
-  readonly shards: readonly number[]
-  readonly request: { readonly member?: number | undefined }
-}
+type Statement = { readonly collection: Collection; readonly shards: readonly number[] }
 
 /** The shapes of forwarded reads, by the keys in their replies. */
 const knownShapes = new PlanCache<Pick<TrackedCall, 'operation' | 'filter' | 'order'>>()
@@ -58,7 +54,7 @@ export class TrackedCall {
   isAbandoned = false
   /** Set for a commit, which counts for each of its tables. `examined` has the rows by collection ID. */
   commit: {
-    readonly statements: readonly Statement[]
+    readonly members: readonly (readonly Statement[])[]
     readonly examined: Map<number, number>
     staleMembers: readonly number[]
   } | null = null
@@ -81,9 +77,10 @@ export class TrackedCall {
     if (this.commit !== null) this.commit.staleMembers = members
   }
 
-  onCommit(statements: readonly Statement[]): void {
-    this.commit = { statements, examined: new Map(), staleMembers: [] }
-    this.collection = statements[0]?.collection ?? null
+  /** `members` has the statements of each member of the frame. */
+  onCommit(members: readonly (readonly Statement[])[]): void {
+    this.commit = { members, examined: new Map(), staleMembers: [] }
+    this.collection = members.find(({ length }) => length > 0)?.[0]?.collection ?? null
     this.#isShaped = true
   }
 

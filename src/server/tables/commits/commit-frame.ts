@@ -144,7 +144,7 @@ class Committer {
       requireOneTenant(member, statements[at] as PlannedStatement[])
     }
     this.#isObserved = true
-    call.tracked?.onCommit(statements.filter((_, at) => request.members[at]?.kind !== 'write').flat())
+    call.tracked?.onCommit(statements.map((own, at) => (request.members[at]?.kind === 'write' ? [] : own)))
 
     const deferred = deferredCommands(request.members, statements, commands)
     const { assumed } = request

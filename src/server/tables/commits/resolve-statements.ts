@@ -29,8 +29,6 @@ export type RowRequest = OfCollection &
     readonly planner?: Planner | undefined
     /** In a transaction: the digest of the statement's preview, or the row count that the client has predicted. */
     readonly expected?: string | number | undefined
-    /** The position of its member in the frame. */
-    readonly member?: number | undefined
   }
 
 export type PlannedStatement = Route & {
