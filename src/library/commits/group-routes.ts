@@ -42,14 +42,19 @@ export class GroupRoutes {
   routeOfChanges(changes: readonly RowChange[]): number {
     for (const { collection, rows } of changes.map(partsOf)) {
       const field = this.#shardKeys.get(collection)
-      if (!field) continue
-      const row: unknown = Array.isArray(rows)
-        ? rows[0]
-        : (rows as { readonly where?: unknown } | null)?.where
-      const value = isPlainObject(row) ? row[field] : row
-      if (typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint')
-        return this.routeOfTenant(String(value))
+      const tenant = field ? firstTenantOf(rows, field) : undefined
+      if (tenant !== undefined) return this.routeOfTenant(tenant)
     }
     return 0
   }
+}
+
+/** The value of the shard key in the first row or key of an unvalidated selection, or in its `where`. */
+export function firstTenantOf(selection: unknown, shardKey: string): string | undefined {
+  const row: unknown = Array.isArray(selection)
+    ? selection[0]
+    : (selection as { where?: unknown } | null)?.where
+  const value = isPlainObject(row) ? row[shardKey] : row
+  const isKey = typeof value === 'string' || typeof value === 'number' || typeof value === 'bigint'
+  return isKey ? String(value) : undefined
 }

@@ -20,7 +20,7 @@ import { type RowBlock, valuesIn } from '../../../state/tables/values/row-block.
 import { planAgain } from '../../tables/commits/plan-again.ts'
 import { ofAllShards } from '../../tables/commits/split-write.ts'
 import { writeOnce } from '../../tables/commits/write-once.ts'
-import { sendAtomic } from '../../tables/queue/send-atomic.ts'
+import { NO_KEYS, sendAtomic } from '../../tables/queue/send-atomic.ts'
 import { type ShardWrite, stepOf, writeDirectly } from '../../tables/queue/shard-steps.ts'
 import {
   type Call,
@@ -117,10 +117,7 @@ export const truncateCollection: Method<OfCollection> = async (call, request) =>
     })
   // The shards of one Raft group are emptied in one log entry.
   const shards = shardNumbers(collection).map((number) => stepOf(writeTo(number)))
-  const together =
-    shards.length > 1
-      ? await sendAtomic(call.router, { slots: [], checks: [], commands: [], shards, tag: null })
-      : null
+  const together = shards.length > 1 ? await sendAtomic(call.router, { ...NO_KEYS, shards }) : null
   if (together?.kind !== 'committed') await ofAllShards(shardNumbers(collection).map(truncate))
   // A rebuild that began meanwhile may have copied the rows first.
   const catalog = await call.catalog.read().catch((cause: unknown) => {

@@ -13,7 +13,7 @@ import type { CommitRequest, MemberRequest } from '../commits/commit-request.ts'
 import { formerTargets } from '../commits/former-targets.ts'
 import type { PlannedStatement } from '../commits/resolve-statements.ts'
 import type { KeyCommand } from '../queue/frame.ts'
-import { type AtomicResult, sendAtomic } from '../queue/send-atomic.ts'
+import { type AtomicResult, NO_KEYS, sendAtomic } from '../queue/send-atomic.ts'
 import type { Call } from '../service/call.ts'
 import type { Deferred } from './commit-jobs.ts'
 
@@ -62,12 +62,6 @@ export async function fenceDirectAttempts(
   const rows = tag === null ? [] : members.flatMap((member) => member.rows)
   const formers = rows.flatMap((row) => formerTargets(call, call.catalog.known, row))
   if (formers.every(({ collection }) => isBucketed(collection))) return null
-  const outcome = await sendAtomic(call.router, {
-    slots: [slotOf(queue)],
-    checks: [],
-    shards: [],
-    commands: [],
-    tag,
-  })
+  const outcome = await sendAtomic(call.router, { ...NO_KEYS, slots: [slotOf(queue)], shards: [], tag })
   return outcome.kind === 'split' ? null : outcome
 }

@@ -27,7 +27,7 @@ import { bytesOfCommand, type ShardRouter } from '../shard-router.ts'
 import { type Frame, type FrameKeys, type FrameReply, hasSucceeded } from './frame.ts'
 import { joinCompletions } from './join-completions.ts'
 import { noteOfFrame, noteOfWrite } from './notes.ts'
-import { type AtomicRequest, type AtomicResult, sendAtomic } from './send-atomic.ts'
+import { type AtomicRequest, type AtomicResult, NO_KEYS, sendAtomic } from './send-atomic.ts'
 import { receiptOf, type ShardWrite, stepOf } from './shard-steps.ts'
 
 /** A shard of a round. Building a command that writes it advances `sequence` and `follows`. */
@@ -165,7 +165,7 @@ export function keysOfCommand(
   { kind, members, keys }: Pick<Frame, 'kind' | 'members' | 'keys'>,
   outcomes: readonly MemberOutcome[],
 ): Omit<AtomicRequest, 'shards'> {
-  if (keys === null) return { slots: [], checks: [], commands: [], tag: null }
+  if (keys === null) return NO_KEYS
   const isChecked = (member: number): boolean => ['done', 'rejected'].includes(outcomes[member]?.kind ?? '')
   const commands = keptCommands(members, keys, outcomes)
   const jobs = keys.jobs.filter(({ command: { member } }) =>

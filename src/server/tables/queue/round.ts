@@ -27,7 +27,7 @@ import type { QueuedFrame } from './queued-frame.ts'
 import { buildCommand, type RoundShard } from './round-command.ts'
 import type { RoundOwner } from './round-owner.ts'
 import { runRound } from './run-round.ts'
-import { sendAtomic } from './send-atomic.ts'
+import { NO_KEYS, sendAtomic } from './send-atomic.ts'
 import type { PendingWrite } from './shard-states.ts'
 import { stepOf } from './shard-steps.ts'
 
@@ -228,13 +228,7 @@ export class Round {
     const steps = shards.map(({ shard, attempt }) =>
       stepOf({ shard, batches: [], guards: { keyField: attempt.table.key.id, reserve, holds: 'all' } }),
     )
-    const { kind } = await sendAtomic(router, {
-      slots: [],
-      checks: [],
-      commands: [],
-      shards: steps,
-      tag: null,
-    }).catch((error: unknown) => {
+    const { kind } = await sendAtomic(router, { ...NO_KEYS, shards: steps }).catch((error: unknown) => {
       // A reservation changes no row, so its unknown outcome must not become that of the frames.
       if (error instanceof StorageError && error.name === 'outcomeUnknown') return { kind: 'unknown' }
       throw error

@@ -45,6 +45,9 @@ export type AtomicRequest = {
   readonly submit?: ((command: AtomicCommand) => Promise<Reply>) | undefined
 }
 
+/** The other parts of a request that has only shard steps. */
+export const NO_KEYS: Omit<AtomicRequest, 'shards'> = { slots: [], checks: [], commands: [], tag: null }
+
 export type AtomicResult =
   | Exclude<AtomicOutcome, { readonly kind: 'fenced' }>
   /** The commit exceeds a limit of transactions, was overtaken in its session, or reached a node that is loading. */
