@@ -51,8 +51,8 @@ export type ReservedPosition = {
   /** Resolves when all earlier requests are submitted. */
   readonly reached: Promise<void>
   /** Submits an authorized request. Call it between `reached` and `release`. */
-  execute(request: DataRequest): Promise<Reply>
-  release(): void
+  readonly execute: (request: DataRequest) => Promise<Reply>
+  readonly release: () => void
 }
 
 /** Reserves the next position until `use` releases it or ends. `bytes` is the size of the request, for backpressure. */
