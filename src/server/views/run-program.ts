@@ -128,9 +128,22 @@ export function runProgram(
   pinned?: Run['pinned'],
 ): Task<ViewReply> {
   const { program } = request
-  return runOnViews(request, views, checkCancelled, pinned, function* (stores, run) {
-    return answer(program, yield* executeProgram(program, stores), stores, run)
-  })
+  return runOnViews(request, views, checkCancelled, pinned, (stores, run) =>
+    answerProgram(program, stores, run, answer),
+  )
+}
+
+/**
+ * The generators of this module are declared once. V8 gives each instance of a generator function its own prototype and hidden class
+ * in the old generation, where they would retain the request of every read until a full collection.
+ */
+function* answerProgram(
+  program: Program,
+  stores: readonly ViewStore[],
+  run: Run,
+  answer: typeof replyOf,
+): Task<ViewReply> {
+  return answer(program, yield* executeProgram(program, stores), stores, run)
 }
 
 export function runRound(
@@ -139,38 +152,48 @@ export function runRound(
   checkCancelled: () => void,
   monotonicMs: () => number,
 ): Task<ViewReply> {
-  return runOnViews(request, views, checkCancelled, undefined, function* (stores, run) {
-    const output = yield* executeRound(
-      request.round,
-      stores,
-      request.isShared ? sharedLimits(run, monotonicMs) : null,
-    )
-    return { kind: 'written', output, bytes: run.bytes, slowScans: run.slowScans }
-  })
+  return runOnViews(request, views, checkCancelled, undefined, (stores, run) =>
+    answerRound(request, stores, run, monotonicMs),
+  )
 }
 
-function sharedLimits(run: Run, monotonicMs: () => number): MemberLimits {
+function* answerRound(
+  { round, isShared }: RoundRequest,
+  stores: readonly ViewStore[],
+  run: Run,
+  monotonicMs: () => number,
+): Task<ViewReply> {
+  const spent = { steps: 0, workMs: 0 }
+  const limits: MemberLimits = (task) => withinSharedLimits(task, run, spent, monotonicMs)
+  const output = yield* executeRound(round, stores, isShared ? limits : null)
+  return { kind: 'written', output, bytes: run.bytes, slowScans: run.slowScans }
+}
+
+/** Runs one member of a shared round, or returns null to decline it. `spent` counts the work of all members so far. */
+function* withinSharedLimits<Result>(
+  task: Task<Result | null>,
+  run: Run,
+  spent: { steps: number; workMs: number },
+  monotonicMs: () => number,
+): Task<Result | null> {
   const { bytesMax } = run
-  let [steps, workMs] = [0, 0]
-  return function* <Result>(task: Task<Result | null>) {
-    // Half of the allowance remains for the record batches.
-    run.bytesMax = Math.min(bytesMax / 2, run.bytes + MEMBER_BYTES_MAX)
-    try {
-      for (;;) {
-        const startedMs = monotonicMs()
-        const step = task.next()
-        if (step.done === true) return step.value
-        workMs += monotonicMs() - startedMs
-        if (++steps > SHARED_STEPS_MAX || workMs > SHARED_WORK_MS_MAX) return null
-        yield
-      }
-    } catch (error) {
-      if (error instanceof NeedsMemory || isDeclined(error)) return null
-      throw error
-    } finally {
-      task.return(null)
-      run.bytesMax = bytesMax
+  // Half of the allowance remains for the record batches.
+  run.bytesMax = Math.min(bytesMax / 2, run.bytes + MEMBER_BYTES_MAX)
+  try {
+    for (;;) {
+      const startedMs = monotonicMs()
+      const step = task.next()
+      if (step.done === true) return step.value
+      spent.workMs += monotonicMs() - startedMs
+      if (++spent.steps > SHARED_STEPS_MAX || spent.workMs > SHARED_WORK_MS_MAX) return null
+      yield
     }
+  } catch (error) {
+    if (error instanceof NeedsMemory || isDeclined(error)) return null
+    throw error
+  } finally {
+    task.return(null)
+    run.bytesMax = bytesMax
   }
 }
 
