@@ -5,6 +5,7 @@
 
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Member } from '../../api/operations/commit-operations.ts'
+import type { BatchedRead } from '../../api/operations/reads/read-batches.ts'
 import { DropSignal } from '../abortable.ts'
 import { CHANGES_NO_TABLE } from '../read-batches.ts'
 import { CLOSED, type NodeTransport, type Transport } from '../transport.ts'
@@ -33,7 +34,10 @@ export function sendInFrames(transport: NodeTransport): Transport {
         ordered.flush()
         unordered.flush()
       }
-      return send(...request)
+      const reply = send(...request)
+      const previews = countPreviews(operation, request[1])
+      if (previews > 0) unordered.onPreviews(previews, reply)
+      return reply
     }
     const signal = request.at(-1) instanceof DropSignal ? (request.pop() as DropSignal) : undefined
     const member = request as unknown as Member
@@ -71,4 +75,9 @@ export function sendInFrames(transport: NodeTransport): Transport {
       return drains.length === 0 ? transport.close() : Promise.all(drains).then(() => transport.close())
     },
   }
+}
+
+function countPreviews(operation: string, argument: unknown): number {
+  if (operation !== 'readBatch') return Number(operation === 'preview')
+  return (argument as readonly BatchedRead[]).filter(([name]) => name === 'preview').length
 }

@@ -1,7 +1,8 @@
 /**
  * Collects the single writes and transactions of a handle into frames. They have no call order, so any number of frames may be in
  * flight. An idle handle sends its members at the end of the tick. While its latest frame is unanswered, further members wait
- * briefly for that reply, so that callers who are out of step share frames too.
+ * briefly for that reply, so that callers who are out of step share frames too. A few transactions also wait for other callbacks
+ * that are still reading, because a frame costs as much as several small transactions.
  */
 
 import type { Member } from '../../api/operations/commit-operations.ts'
@@ -25,6 +26,11 @@ import {
 
 /** The longest wait for the reply to the latest frame, which takes a quorum round or may be waiting for a hold. */
 const HOLD_MS = 4
+/** The longest wait of a frame that has only transactions. Each of them has already taken several round trips. */
+const TRANSACTION_HOLD_MS = 20
+/** Fewer transactions than this wait for other callbacks, but for at most `GATHER_REPLIES_MAX` replies to their previews. */
+const GATHERED_MEMBERS = 8
+const GATHER_REPLIES_MAX = 5
 
 type Unordered = Exclude<Member, readonly ['commit', ...unknown[]]>
 type Held = Waiting & { readonly member: Unordered }
@@ -36,6 +42,10 @@ export class UnorderedMembers {
   readonly #frames = new InFlight<Promise<void>>()
   #held: Held[] = []
   #heldBytes = 0
+  #holdsSingleWrite = false
+  /** The previews in flight, and the replies to previews since the first member began to wait. */
+  #previews = 0
+  #previewReplies = 0
   /** The members that were sent last, until a reply for them arrives. */
   #unanswered: readonly Held[] | null = null
   #timer: Timer | null = null
@@ -65,9 +75,28 @@ export class UnorderedMembers {
     return new Promise((resolve, reject) => {
       const count = this.#held.push({ member, resolve, reject })
       this.#heldBytes += bytes
-      if (count === FRAME_MEMBERS_MAX || this.#heldBytes >= FRAME_BYTES_MAX) this.flush()
-      else if (count === 1) afterTick(this.#flushOrHold)
+      if (count === FRAME_MEMBERS_MAX || this.#heldBytes >= FRAME_BYTES_MAX) return this.flush()
+      const isFirstWrite = member[0] === 'change' && !this.#holdsSingleWrite
+      if (isFirstWrite) {
+        this.#holdsSingleWrite = true
+        this.#cancelTimer()
+      }
+      if (count === 1 || isFirstWrite) afterTick(this.#flushOrHold)
     })
+  }
+
+  /** Notes a call with `count` previews. Their transactions may end soon, and join the waiting ones. */
+  onPreviews(count: number, reply: Promise<unknown>): void {
+    this.#previews += count
+    const end = (): void => {
+      this.#previews -= count
+      if (this.#held.length === 0) return
+      this.#previewReplies += 1
+      this.#flushOrHold()
+    }
+    // The callbacks continue during the first tick, and their next previews are sent at its end.
+    const onReply = (): void => afterTick(() => afterTick(end))
+    reply.then(onReply, onReply)
   }
 
   /** Sends the waiting members, in one frame for each Raft group. */
@@ -76,8 +105,9 @@ export class UnorderedMembers {
     if (all.length === 0) return
     this.#held = []
     this.#heldBytes = 0
-    this.#timer?.cancel()
-    this.#timer = null
+    this.#holdsSingleWrite = false
+    this.#previewReplies = 0
+    this.#cancelTimer()
     this.#unanswered = all
     const onReply = (): void => {
       if (this.#unanswered !== all) return
@@ -100,9 +130,20 @@ export class UnorderedMembers {
   }
 
   readonly #flushOrHold = (): void => {
-    if (this.#unanswered === null) this.flush()
-    else if (this.#held.length > 0)
-      this.#timer ??= this.#transport.env.clock.setTimer(HOLD_MS, () => this.flush())
+    const { length } = this.#held
+    if (length === 0) return
+    const isGathering =
+      !this.#holdsSingleWrite &&
+      this.#previewReplies < GATHER_REPLIES_MAX &&
+      length < Math.min(GATHERED_MEMBERS, 2 * this.#previews)
+    if (this.#unanswered === null && !isGathering) return this.flush()
+    const holdMs = this.#holdsSingleWrite ? HOLD_MS : TRANSACTION_HOLD_MS
+    this.#timer ??= this.#transport.env.clock.setTimer(holdMs, () => this.flush())
+  }
+
+  #cancelTimer(): void {
+    this.#timer?.cancel()
+    this.#timer = null
   }
 
   /** The transactions on sharded tables form their own frames. They wait for the groups of their queues too, which must not delay others. */
