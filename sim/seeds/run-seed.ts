@@ -20,12 +20,12 @@ import { checkDirectories, checkProcesses } from '../checkers/leftovers.ts'
 import { checkLogicalTimes } from '../checkers/logical-time.ts'
 import { checkServedSlots } from '../checkers/served-slots.ts'
 import { expectAllKeysServed, expectAnyKeyServed, type ServedKeys } from '../checkers/service.ts'
-import { type CommitCounts, CommitWatch } from '../cluster/commit-watch.ts'
+import { CommitWatch } from '../cluster/commit-watch.ts'
 import { createSimCluster, type SimCluster } from '../cluster/sim-cluster.ts'
 import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import { interruptChains } from '../faults/chain-faults.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
-import { Nemesis, type NemesisCounts } from '../faults/nemesis.ts'
+import { Nemesis } from '../faults/nemesis.ts'
 import { LIBRARY_VERIFY_MS, type LibraryClients } from '../library/library-clients.ts'
 import { movedBuckets, startSeedClients } from '../library/seed-clients.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
@@ -69,61 +69,8 @@ import { describeNode } from './describe-node.ts'
 import { runFullDiskSeed } from './full-disk-seed.ts'
 import { NodeTimelines } from './node-timelines.ts'
 import { diskLatencyMs, drawSeedPlan, memoryOptions, type PlanLimits, type SeedPlan } from './seed-plan.ts'
+import { SeedFailure, type SeedResult } from './seed-result.ts'
 import { MOVES_MS, pollUntil, SETTLE_MS, settle } from './settle.ts'
-
-export type SeedResult = {
-  readonly seed: number
-  readonly virtualMs: number
-  readonly events: number
-  readonly answered: number
-  readonly unknown: number
-  /** The number of acknowledged serial appends, and of the reads that verified them. */
-  readonly serials: number
-  /** The number of answered requests on collections. */
-  readonly rows: number
-  readonly commits: CommitCounts
-  readonly elections: number
-  /**
-   * Whether the run checked that a majority can serve alone. The check is skipped if the voters were about to change, or no
-   * majority was intact.
-   */
-  readonly wasMajorityChecked: boolean
-  /** The number of faults injected. */
-  readonly strikes: number
-  readonly faults: NemesisCounts
-  readonly traceHash: string
-}
-
-type FailedRun = {
-  readonly timeline: string
-  readonly strikes: number
-  readonly clients: number
-  readonly durationMs: number
-}
-
-export class SeedFailure extends Error {
-  override readonly name = 'SeedFailure'
-  readonly seed: number
-  readonly virtualMs: number
-  readonly reason: string
-  readonly timeline: string
-  /** The run's numbers of injected faults and of clients, from which shrink.ts starts. */
-  readonly strikes: number
-  readonly clients: number
-  readonly durationMs: number
-
-  constructor(seed: number, virtualMs: number, run: FailedRun, cause: unknown) {
-    const reason = textOf(cause)
-    super(`seed ${seed} failed at ${virtualMs.toFixed(3)} virtual ms: ${reason}`, { cause })
-    this.seed = seed
-    this.virtualMs = virtualMs
-    this.reason = reason
-    this.timeline = run.timeline
-    this.strikes = run.strikes
-    this.clients = run.clients
-    this.durationMs = run.durationMs
-  }
-}
 
 export type SeedOptions = PlanLimits & {
   /** The number of log lines to include in a failure report. */
@@ -605,10 +552,4 @@ class SeedRun {
       traceHash: scheduler.traceHash(),
     }
   }
-}
-
-function textOf(cause: unknown): string {
-  if (!(cause instanceof Error)) return String(cause)
-  const reason = cause.cause === undefined ? '' : ` (${textOf(cause.cause)})`
-  return cause.message + reason
 }

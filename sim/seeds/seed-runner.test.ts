@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { SeedResult } from './run-seed.ts'
+import type { SeedResult } from './seed-result.ts'
 import { createRunners, twice } from './seed-runner.ts'
 
 /** A single-node seed, which is the fastest kind. */

@@ -8,8 +8,10 @@ import assert from 'node:assert/strict'
 import { type ChildProcess, fork } from 'node:child_process'
 import path from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
-import { runSeed, SeedFailure, type SeedResult } from './run-seed.ts'
+import { runSeed } from './run-seed.ts'
 import type { PlanLimits } from './seed-plan.ts'
+import type { SeedResult } from './seed-result.ts'
+import { SeedFailure } from './seed-result.ts'
 import { V8_FLAGS } from './v8-flags.ts'
 
 export type SeedOutcome =

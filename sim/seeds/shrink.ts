@@ -4,8 +4,9 @@
  * It is best effort: a failure that needs a coincidence may disappear. Each step is a whole run, so the
  * search has a time budget.
  */
-import { runSeed, SeedFailure } from './run-seed.ts'
+import { runSeed } from './run-seed.ts'
 import type { PlanLimits } from './seed-plan.ts'
+import { SeedFailure } from './seed-result.ts'
 
 export type Shrunk = { readonly limits: PlanLimits; readonly failure: SeedFailure; readonly runs: number }
 

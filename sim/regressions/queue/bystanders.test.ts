@@ -72,7 +72,7 @@ test('a delete by key leaves its frame if its table is not in memory, and the ot
     const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
     // Without a view, the node cannot count the deleted rows. The frame of both members reaches no queue.
     assert.deepEqual([await both(2), counts.frames, counts.shared], [[null, 1], 3, 1])
-    const { answers } = (await calls.calls[0]?.result) as { readonly answers: unknown }
+    const { answers } = (await (calls.calls[0] ?? assert.fail()).result) as { readonly answers: unknown }
     assert.deepEqual(answers, [['again'], ['again']], 'the node returns the frame without an error')
     await cold.load()
     assert.deepEqual([await cold.count(), await warm.count({ where: { n: 1 } })], [0, 2])

@@ -16,11 +16,18 @@ import { slotsOfCommand } from '../../../state/keys/slots/command-slots.ts'
 import { isLinked } from '../../../state/tables/catalog/references.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
 import { parseGuardedOutcome } from '../../../state/tables/shard/guarded-write.ts'
-import { checkJobs, type Deferred } from '../outbox/commit-jobs.ts'
+import { checkJobs } from '../outbox/commit-jobs.ts'
 import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from '../outbox/deferred-commands.ts'
-import type { Frame, FrameKeys, FrameMember, FrameReply, KeyCommand } from '../queue/frame.ts'
+import type {
+  Deferred,
+  Frame,
+  FrameKeys,
+  FrameMember,
+  FrameReply,
+  KeyCommand,
+  Sending,
+} from '../queue/frame.ts'
 import { SPLIT_NOTE } from '../queue/notes.ts'
-import type { Sending } from '../queue/queued-frame.ts'
 import { keysOfCommand, requireWithinLimit } from '../queue/round-command.ts'
 import { type AtomicResult, sendAtomic } from '../queue/send-atomic.ts'
 import { receiptOf, recordReceipt } from '../queue/shard-steps.ts'
@@ -139,12 +146,7 @@ class Committer {
       if (plan.givenKeys?.length) await declareGivenKeys(granted, collection, plan)
       if (isLinked(collection)) await bindReferences(granted, collection)
     }
-    for (const [at, member] of request.members.entries()) {
-      if (!this.#isObserved) observeCommit(call, member, statements[at] as PlannedStatement[])
-      requireOneTenant(member, statements[at] as PlannedStatement[])
-    }
-    this.#isObserved = true
-    call.tracked?.onCommit(statements.map((own, at) => (request.members[at]?.kind === 'write' ? [] : own)))
+    this.#checkMembers(statements)
 
     const deferred = deferredCommands(request.members, statements, commands)
     const { assumed } = request
@@ -164,11 +166,8 @@ class Committer {
     const frame = this.#frameOf(attempts, members, deferred, jobs, resolved.catalogVersion)
 
     const earlier = deferred[0] && (await fenceDirectAttempts(call, request, commands[0] as KeyCommand))
-    let reply = earlier
-      ? replyOfAtomic(earlier)
-      : mustSplit
-        ? ({ kind: 'split' } as const)
-        : await this.#send(frame, sending)
+    let reply: FrameReply = earlier ? replyOfAtomic(earlier) : { kind: 'split' }
+    if (!earlier && !mustSplit) reply = await this.#send(frame, sending)
     if (reply.kind === 'split') reply = await this.#recordSplit(frame)
     if (
       reply.kind === 'keysFailed' &&
@@ -178,13 +177,8 @@ class Committer {
       // The session may not have stored this error, so a delayed attempt could still apply.
       throw new RequestError('parameterInvalid', reply.failure.text)
     if (reply.kind === 'frozen') {
-      if (
-        await awaitReplacement(
-          call,
-          attempts.all.map(({ collection }) => collection),
-        )
-      )
-        return null
+      const collections = attempts.all.map(({ collection }) => collection)
+      if (await awaitReplacement(call, collections)) return null
       throw storageError('collectionRebuilding')
     }
     this.#hadStaleLease ||= reply.kind === 'staleLease'
@@ -192,6 +186,17 @@ class Committer {
     // An earlier attempt on an unsharded table has bypassed the outbox, so its replies include those of the jobs.
     const ended = earlier ? { ...frame, keys: this.#keysOf([], []) } : frame
     return { reply: reply as Ended, statements, commands, frame: ended, attempts: attempts.all }
+  }
+
+  /** Throws if a member spans tenants, and records what the members use. */
+  #checkMembers(statements: readonly (readonly PlannedStatement[])[]): void {
+    const { members } = this.#request
+    for (const [at, member] of members.entries()) {
+      if (!this.#isObserved) observeCommit(this.#call, member, statements[at] as PlannedStatement[])
+      requireOneTenant(member, statements[at] as PlannedStatement[])
+    }
+    this.#isObserved = true
+    this.#call.tracked?.onCommit(statements.map((own, at) => (members[at]?.kind === 'write' ? [] : own)))
   }
 
   #frameOf(

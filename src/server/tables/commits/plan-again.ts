@@ -4,7 +4,7 @@ import { storageError } from '../../../base/errors/errors.ts'
 import { sleep } from '../../../env/clock.ts'
 import { Rejection } from '../../../state/tables/executor/rejection.ts'
 import { CONFLICT_TIMEOUT_MS, conflictTimeout } from '../queue/confirm-command.ts'
-import type { Sending } from '../queue/queued-frame.ts'
+import type { Sending } from '../queue/frame.ts'
 import type { Call } from '../service/call.ts'
 import { isSchemaChange } from '../service/read-rows.ts'
 

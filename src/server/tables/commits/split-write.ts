@@ -15,9 +15,8 @@ import { tableOf } from '../../../state/tables/executor/table.ts'
 import type { HybridTime } from '../../../state/tables/hybrid-time.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
 import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
-import type { Frame, FrameReply } from '../queue/frame.ts'
+import type { Frame, FrameReply, Sending } from '../queue/frame.ts'
 import { effectOfReceipt } from '../queue/notes.ts'
-import type { Sending } from '../queue/queued-frame.ts'
 import type { Call } from '../service/call.ts'
 import { isSchemaChange } from '../service/read-rows.ts'
 import type { RowPlan } from '../statements/row-plan.ts'
@@ -146,7 +145,7 @@ export class SplitWrite {
       this.#plan.operationIn(attempts.on(this.#call, this.#collection, number), this.#keyed?.firstKey),
     )
     const operations = planned.some((one) => one instanceof Promise)
-      ? await Promise.all(planned)
+      ? await Promise.all(planned.map(async (one) => one))
       : (planned as Awaited<(typeof planned)[0]>[])
     return {
       numbers,

@@ -13,13 +13,12 @@ import {
   isCompletion,
   isJobCommand,
   type JobCommand,
-  type Lane,
   type OutboxPart,
 } from '../../../state/keys/outbox/outbox-command.ts'
-import type { ErrorReply, Reply } from '../../../state/keys/reply.ts'
+import type { Reply } from '../../../state/keys/reply.ts'
 import { slotOf } from '../../../state/keys/slot.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
-import type { KeyCommand } from '../queue/frame.ts'
+import type { CheckedJob, Deferred, KeyCommand } from '../queue/frame.ts'
 import type { Call } from '../service/call.ts'
 import { bytesOfCommand } from '../shard-router.ts'
 import type { OutboxRelay } from './outbox-relay.ts'
@@ -31,10 +30,6 @@ import type { OutboxRelay } from './outbox-relay.ts'
 const JOB_BYTES_MAX = 8 * 1024 * 1024
 /** The commit is acknowledged after this time even if the queue's group has not answered. */
 const DELIVERY_WAIT_MS = 2_000
-
-/** A command that goes through the outbox. `position` is its index in the request. */
-export type Deferred = { readonly command: KeyCommand; readonly position: number; readonly bucket: number }
-export type CheckedJob = Deferred & Lane & { readonly checkedAt: number; readonly error: ErrorReply | null }
 
 /**
  * Checks each command against its queue, and records the lane's cursor at that moment in `checkedAt`. The bucket

@@ -12,10 +12,9 @@ import { bucketOf } from '../../../state/tables/sharding.ts'
 import type { CommitRequest, MemberRequest } from '../commits/commit-request.ts'
 import { formerTargets } from '../commits/former-targets.ts'
 import type { PlannedStatement } from '../commits/resolve-statements.ts'
-import type { KeyCommand } from '../queue/frame.ts'
+import type { Deferred, KeyCommand } from '../queue/frame.ts'
 import { type AtomicResult, NO_KEYS, sendAtomic } from '../queue/send-atomic.ts'
 import type { Call } from '../service/call.ts'
-import type { Deferred } from './commit-jobs.ts'
 
 /**
  * Returns the commands that go through the outbox, each with its tenant's bucket. A member that names no tenant writes

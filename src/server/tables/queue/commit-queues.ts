@@ -26,12 +26,12 @@ import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import { toColumn } from '../../../state/tables/values/cells.ts'
 import { decodeValue, withEncoding } from '../../../state/tables/values/value-codec.ts'
 import { GatewaySession } from '../../routing/gateway-session.ts'
+import type { FrameSink, ReadContext } from '../service/call.ts'
 import { GatewayStore } from '../statements/gateway-store.ts'
-import { type ReadContext, readContextOf, ShardAttempt } from '../statements/shard-attempt.ts'
+import { readContextOf, ShardAttempt } from '../statements/shard-attempt.ts'
 import { CommitQueue } from './commit-queue.ts'
-import type { Frame, FrameReply } from './frame.ts'
+import type { Frame, FrameReply, Sending } from './frame.ts'
 import { readFrame, writeFrame } from './frame-codec.ts'
-import type { Sending } from './queued-frame.ts'
 import type { QueueSources } from './round-owner.ts'
 
 /** How often a gateway checks that the node to which it has forwarded a frame still leads. */
@@ -53,7 +53,7 @@ type RemoteError =
 /** The answer of the leader. It has neither `reply` nor `error` if the node does not lead the group. */
 type Answer = Sending & { readonly reply?: FrameReply; readonly error?: RemoteError }
 
-export class CommitQueues {
+export class CommitQueues implements FrameSink {
   /** Deduplicates the key commands of a forwarded frame whose client has sent no request ID. */
   readonly session: GatewaySession
   readonly #sources: CommitQueuesSources

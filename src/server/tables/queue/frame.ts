@@ -5,7 +5,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import type { DedupTag, WatchedKey } from '../../../state/keys/command.ts'
-import type { Appended } from '../../../state/keys/outbox/outbox-command.ts'
+import type { Appended, Lane } from '../../../state/keys/outbox/outbox-command.ts'
 import type { ErrorReply, Reply } from '../../../state/keys/reply.ts'
 import type { AtomicOutcome } from '../../../state/keys/transactions/atomic-outcome.ts'
 import {
@@ -19,7 +19,16 @@ import type { HybridTime } from '../../../state/tables/hybrid-time.ts'
 import type { KeyRange } from '../../../state/tables/shard/given-keys.ts'
 import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
-import type { CheckedJob } from '../outbox/commit-jobs.ts'
+
+/** A command that goes through the outbox. `position` is its index in the request. */
+export type Deferred = { readonly command: KeyCommand; readonly position: number; readonly bucket: number }
+export type CheckedJob = Deferred & Lane & { readonly checkedAt: number; readonly error: ErrorReply | null }
+
+/** What all attempts of a request have in common. */
+export type Sending = {
+  /** An attempt without a known outcome may have been applied, or may still be. No later error is then definite. */
+  mayHaveApplied: boolean
+}
 
 /** A shard that the members of a frame use. Their operations name it by its position in the frame. */
 export type FrameShard = {

@@ -2,17 +2,11 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { findOverlap } from '../../../state/tables/shard/given-keys.ts'
-import type { ReadContext } from '../statements/shard-attempt.ts'
-import type { Frame, FrameReply } from './frame.ts'
+import type { ReadContext } from '../service/call.ts'
+import type { Frame, FrameReply, Sending } from './frame.ts'
 
 /** A larger frame runs in a round of its own, under its caller's memory lease. */
 const SHARED_BYTES_MAX = 512 * 1024
-
-/** What all attempts of a request have in common. */
-export type Sending = {
-  /** An attempt without a known outcome may have been applied, or may still be. No later error is then definite. */
-  mayHaveApplied: boolean
-}
 
 export class QueuedFrame {
   readonly frame: Frame

@@ -18,9 +18,10 @@ import type { RowOperation } from '../../../state/tables/executor/program.ts'
 import { FilterError } from '../../../state/tables/filter/filter-error.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
 import type { RoundRequest } from '../../views/view-messages.ts'
+import type { ReadContext } from '../service/call.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { prefetchKeys, VIEW_BYTES_MAX } from '../statements/run-statements.ts'
-import type { ReadContext, ShardAttempt } from '../statements/shard-attempt.ts'
+import type { ShardAttempt } from '../statements/shard-attempt.ts'
 
 export type RoundRun = {
   readonly round: Round

@@ -1,5 +1,6 @@
 /** The context of one call to the collection service: its caller, and the parts of the node that it may use. */
 
+import type { ByteString } from '../../../base/bytes.ts'
 import type { CancelSignal } from '../../../base/cancellation.ts'
 import type { MemoryLease } from '../../../base/memory-lease.ts'
 import type { Clock } from '../../../env/clock.ts'
@@ -21,24 +22,38 @@ import {
 import { databaseNotFound, partitionNotFound, tableNotFound } from '../../../state/tables/request/messages.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
 import type { CrossSlotCalls } from '../../control/cross-slot-calls.ts'
+import type { GatewaySession } from '../../routing/gateway-session.ts'
 import type { CollectionViews } from '../../views/collection-views.ts'
 import type { TrackedCall } from '../activity/tracked-call.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { ShardFeeds } from '../feeds/shard-feeds.ts'
 import type { OutboxRelay } from '../outbox/outbox-relay.ts'
-import type { CommitQueues } from '../queue/commit-queues.ts'
+import type { Frame, FrameReply, Sending } from '../queue/frame.ts'
 import type { ShardReader } from '../shard-reader.ts'
 import type { ShardRouter } from '../shard-router.ts'
 import type { EarlySequences } from './early-sequences.ts'
 import type { RecentReads } from './recent-reads.ts'
 import type { SnapshotCalls } from './snapshot-calls.ts'
 
+/** What reading rows uses of a call. A commit queue has one for the frames whose calls are on other nodes. */
+export type ReadContext = Pick<
+  Call,
+  'clock' | 'catalog' | 'reader' | 'lease' | 'earlySequences' | 'signal' | 'tracked' | 'detectsNewFields'
+>
+
+/** What a call uses of the node's commit queues (queue/commit-queues.ts). */
+export type FrameSink = {
+  readonly session: GatewaySession
+  forwards(shard: ByteString): boolean
+  submit(frame: Frame, context: ReadContext, sending: Sending): Promise<FrameReply>
+}
+
 export type CollectionParts = {
   readonly clock: Clock
   readonly random: Random
   readonly logger: Logger
   readonly catalog: CollectionCatalog
-  readonly queues: CommitQueues
+  readonly queues: FrameSink
   /** Orders the catalog changes that writes make, by collection. */
   readonly catalogChanges: Latches
   readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'run' | 'nextSequence' | 'countDeleted'>

@@ -21,10 +21,11 @@ import {
   type ViewReply,
   type ViewRequest,
 } from '../../views/view-messages.ts'
+import type { ReadContext } from '../service/call.ts'
 import { readSignal } from '../service/call.ts'
 import { refusalError, requireFields, stampSchema } from '../service/read-rows.ts'
 import { holdWrite } from './leased-writes.ts'
-import type { ReadContext, ShardAttempt } from './shard-attempt.ts'
+import type { ShardAttempt } from './shard-attempt.ts'
 import { parsed } from './shard-routing.ts'
 
 type RowsRequest = Extract<ViewRequest, { readonly kind: 'query' | 'keys' }>

@@ -9,15 +9,9 @@ import type { MemoryLease } from '../../../base/memory-lease.ts'
 import { type Collection, collectionWithId } from '../../../state/tables/catalog/collections.ts'
 import { type Table, tableOf } from '../../../state/tables/executor/table.ts'
 import type { KeyRange } from '../../../state/tables/shard/given-keys.ts'
-import { type Call, type CollectionParts, newestVersion } from '../service/call.ts'
+import { type Call, type CollectionParts, newestVersion, type ReadContext } from '../service/call.ts'
 import { EarlySequences } from '../service/early-sequences.ts'
 import { LeasedReader } from '../service/leased-reader.ts'
-
-/** What reading rows uses of a call. A commit queue has one for the frames whose calls are on other nodes. */
-export type ReadContext = Pick<
-  Call,
-  'clock' | 'catalog' | 'reader' | 'lease' | 'earlySequences' | 'signal' | 'tracked' | 'detectsNewFields'
->
 
 export function readContextOf(
   { clock, catalog, reader }: Pick<CollectionParts, 'clock' | 'catalog' | 'reader'>,

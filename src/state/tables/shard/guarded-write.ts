@@ -173,10 +173,7 @@ export function guardedWrite(
   if (earlier === null) updateClaims(records, claims, guards.claim)
   if (isHolding) takeReservation(records, reserve, hashFilter(holds))
   else if (stored !== null && foreign === null) records.write(RESERVATION_KEY, null, stored)
-  if (isAppending && givenKeys !== undefined) {
-    const record = JSON.stringify(coverRanges([...ranges, ...givenKeys]))
-    if (record !== given) records.write(GIVEN_KEYS_KEY, record, given)
-  }
+  if (isAppending && givenKeys !== undefined) saveGivenKeys(records, [...ranges, ...givenKeys], given)
   if (isAppending && guards.round !== undefined)
     records.write(ROUND_KEY, guards.round, lastRound ?? undefined)
   if (guards.enforcesRevision && constraintRevision > fence.revision)
@@ -194,6 +191,11 @@ export function guardedWrite(
   return (
     (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result)) + report + note
   )
+}
+
+function saveGivenKeys(records: ShardRecords, ranges: readonly KeyRange[], stored: ByteString | null): void {
+  const record = JSON.stringify(coverRanges(ranges))
+  if (record !== stored) records.write(GIVEN_KEYS_KEY, record, stored)
 }
 
 /**

@@ -379,6 +379,7 @@ export class Decoder {
         return this.#bytes.toString('utf16le', this.#take(2 * this.#count()), this.at)
       case Tag.date:
         this.#spend(CONTAINER_COST - 1)
+        // oxlint-disable-next-line eslint/no-restricted-globals -- decodes a stored time, and reads no clock
         return new Date(this.#view.getFloat64(this.#take(8), true))
       case Tag.array:
         return depth < SHALLOW_DEPTH ? this.#array(this.#enter(depth)) : this.#deep(tag)
