@@ -256,7 +256,8 @@ function remoteErrorOf(error: unknown): RemoteError {
 }
 
 function errorOf(error: RemoteError): Error {
-  return 'kind' in error
-    ? new RequestError(error.kind, error)
-    : storageError(error.name, { message: error.message, hint: error.hint })
+  if ('kind' in error) return new RequestError(error.kind, error)
+  // The figures and the advice of a shortage concern the leader, and not the node that the client knows.
+  const place = error.name === 'diskFull' || error.name === 'memoryExhausted' ? 'on the leader: ' : ''
+  return storageError(error.name, { message: place + error.message, hint: error.hint })
 }
