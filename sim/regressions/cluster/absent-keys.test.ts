@@ -75,10 +75,14 @@ async function startScanning(seed: string, prepare: readonly string[] = []) {
   const check = async (present: readonly string[], absent: readonly string[] = [], tag = '') => {
     const activities = cluster.nodes.map((one) => activityOf(one))
     await probe(20, tag)
-    await cluster.runUntil('the scans', () => activities.every(({ isScanning }) => !isScanning), 120_000)
+    const awaitScans = () =>
+      cluster.runUntil('the scans', () => activities.every(({ isScanning }) => !isScanning), 120_000)
+    await awaitScans()
     for (const key of named(`evict${tag}`, (3 * CACHE_BYTES) / 1_024))
       await client.call(`SET ${key} ${'v'.repeat(1_024)}`)
     await cluster.run(500)
+    // Until a clear has been flushed, no lookup reaches the engine. The next scan may therefore have begun only with these writes.
+    await awaitScans()
     const answers = activities.map(({ absentAnswers }) => absentAnswers)
     await probe(20, tag)
     for (const key of present) assert.equal(await client.call(`SET ${key} again NX`), null, key)
