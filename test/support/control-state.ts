@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../src/base/bytes.ts'
 import type { KeyValue } from '../../src/base/machine.ts'
-import { type ControlRouter } from '../../src/server/routing/routers.ts'
+import type { ControlRouter } from '../../src/server/routing/routers.ts'
 import {
   type ControlCommand,
   type ControlReply,

@@ -8,7 +8,7 @@
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'
 import { storageError } from '../../../base/errors/errors.ts'
-import { type HistoryParent } from '../../../base/history-parent.ts'
+import type { HistoryParent } from '../../../base/history-parent.ts'
 import { makeGroupId } from '../../../base/ids.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Disk } from '../../../env/disk.ts'

@@ -30,8 +30,7 @@ import {
 } from '../../../state/tables/snapshot/snapshot-state.ts'
 import { NO_CUT } from '../../routing/cut/cut-coordinator.ts'
 import { ChangeRefused } from '../../tables/collection-catalog.ts'
-import type { SnapshotCalls } from '../../tables/service/snapshot-calls.ts'
-import { type CollectionRef, type SnapshotRef } from '../../tables/service/snapshot-calls.ts'
+import type { CollectionRef, SnapshotCalls, SnapshotRef } from '../../tables/service/snapshot-calls.ts'
 import type {
   GarbageReport,
   RestoreInfo,

@@ -6,7 +6,7 @@ import type { ServerFacts, SnapshotSubcommand } from '../../../redis/server-fact
 import { error } from '../../../state/keys/reply.ts'
 import type { QualifiedName } from '../../../state/tables/snapshot/snapshot-state.ts'
 import { ChangeRefused } from '../../tables/collection-catalog.ts'
-import { type SnapshotRef } from '../../tables/service/snapshot-calls.ts'
+import type { SnapshotRef } from '../../tables/service/snapshot-calls.ts'
 import { invalid } from './find-snapshots.ts'
 import { RESTORE_MODES, type RestoreMode, type SnapshotApi } from './snapshot-api.ts'
 

@@ -14,7 +14,7 @@ import {
   objectsMissing,
 } from '../../backup/snapshots/find-snapshots.ts'
 import { type Call, callerRights, nameOf, type OfCollection } from '../../tables/service/call.ts'
-import { type SnapshotRef } from '../../tables/service/snapshot-calls.ts'
+import type { SnapshotRef } from '../../tables/service/snapshot-calls.ts'
 import type { RestoreInfo, RestoreState } from '../../tables/service/snapshot-info.ts'
 import { type Method, OK } from './method.ts'
 
