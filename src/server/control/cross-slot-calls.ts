@@ -1,6 +1,6 @@
 /**
  * Detects library calls that work only while their key slots are in one group. It records the first in the control group, which
- * pins the slots (cluster/key-slots.ts), and counts those that span groups.
+ * pins the slots (state/cluster/key-slots.ts), and counts those that span groups.
  *
  * Failure model: no call waits for the record. If the control group does not store it, a later call proposes it again.
  */

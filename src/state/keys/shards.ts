@@ -1,6 +1,6 @@
 /**
  * Adapts shard commands (base/shard.ts) to the key-value state machine, which gives them a slot, a session
- * and a record range. An injected executor implements them, so `kv` does not import `vector`.
+ * and a record range. An injected executor implements them, so `state/keys` does not import `state/tables`.
  */
 
 import assert from 'node:assert/strict'

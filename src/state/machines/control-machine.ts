@@ -1,5 +1,5 @@
 /**
- * The control group's state machine: membership (`cluster`), collections and snapshots (`vector`), and users (`auth`), each
+ * The control group's state machine: membership (`cluster`), collections and snapshots (`tables`), and users (`auth`), each
  * with its own records. The scope holds the version of the collections, because every write of rows checks it and must not
  * wait for a cache miss.
  */
