@@ -42,6 +42,8 @@ test('single-row writes are merged into few records, and all nodes agree, also a
   }
   await client.delete(first, 'id < 10')
   for (let id = 0; id < 10; id++) expected.delete(id)
+  // A compaction joins a limited number of records into one, so let the scheduler merge the latest small ones first.
+  await cluster.run(2_000)
   const { compactionID } = await client.call(first, 'ManualCompaction', {
     db_name: '',
     collection_name: 'rows',
