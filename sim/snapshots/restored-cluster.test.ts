@@ -6,8 +6,10 @@ import { listBackups } from '../../src/server/backup/format/backup-objects.ts'
 import type { Manifest } from '../../src/server/backup/format/manifest.ts'
 import { restoreNode } from '../../src/server/backup/restore/restore-node.ts'
 import { startNode } from '../../src/server/node/node.ts'
+import { CollectionCatalog } from '../../src/server/tables/collection-catalog.ts'
 import { SYNC_COMPRESSION } from '../backup/sync-compression.ts'
 import { createSimObjectStore } from '../object-store/object-store.ts'
+import { intercept } from '../regressions/library/intercept.ts'
 import { ofCollection } from '../workloads/rows/row-messages.ts'
 import { checkNothingRemains, createSnapshotWorld, type SnapshotWorld } from './snapshot-world.ts'
 
@@ -38,7 +40,7 @@ async function restoredFrom(old: SnapshotWorld, manifest: Manifest): Promise<Sna
 }
 
 for (const ending of ['exported', 'dropped with its collection'] as const) {
-  test(`a backup that overlaps an unpin leaves no orphaned pin: the snapshot is ${ending}`, async () => {
+  test(`a backup that overlaps an unpin leaves no orphaned pin: the snapshot is ${ending}`, async (t) => {
     const old = await createSnapshotWorld(ending, 1)
     const { user, bucket, settle } = old
     await settle('a collection', user.createCollection(2))
@@ -54,9 +56,13 @@ for (const ending of ['exported', 'dropped with its collection'] as const) {
       )
     bucket.releaseStalls()
     await old.cluster.run(5_000)
-    if (ending !== 'exported')
+    if (ending !== 'exported') {
+      // The backup must end while the catalog still lists the dropped collection, so the old cluster never forgets it.
+      intercept(t, [CollectionCatalog.prototype, 'change', /forgetDropped/], () => new Promise(() => {}))
       await settle('a drop', user.admin.insist('DropCollection', ofCollection(user.collection)))
+    }
     const unpinned = await backUp(old)
+    t.mock.restoreAll()
 
     // A backup without a consistent cut freezes the data groups first and the control group last.
     const groups = [

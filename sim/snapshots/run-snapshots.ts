@@ -18,6 +18,7 @@ import {
   checkNothingRemains,
   controlLeader,
   createSnapshotWorld,
+  isClaim,
   type SnapshotWorld,
 } from './snapshot-world.ts'
 
@@ -236,7 +237,7 @@ async function checkObjects({ user, bucket, settle }: SnapshotWorld): Promise<vo
   )
   const objects = await settle('listing objects', bucket.connect().list(''))
   assert.equal(
-    objects.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0),
+    objects.reduce((sum, { name, sizeBytes }) => sum + (isClaim(name) ? 0 : sizeBytes), 0),
     snapshots.reduce((sum, { storedBytes }) => sum + Number(storedBytes), 0),
     'objects are orphaned or missing',
   )

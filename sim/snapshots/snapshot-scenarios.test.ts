@@ -13,6 +13,7 @@ import {
   checkNothingRemains,
   controlLeader,
   createSnapshotWorld,
+  isClaim,
   leaderMetric,
   type SnapshotWorld,
 } from './snapshot-world.ts'
@@ -60,6 +61,11 @@ async function restoresExactly(fixture: Fixture, snapshot: ModelSnapshot): Promi
   assert.equal(state, 'Completed', reason)
 }
 
+/** The names of the stored objects, without the claims of their folder. */
+function snapshotObjects({ bucket }: Fixture): string[] {
+  return bucket.names().filter((name) => !isClaim(name))
+}
+
 /** The first segment of each shard is copied; later ones never arrive. */
 function stallLaterSegments({ bucket }: Fixture): void {
   bucket.setFaults(({ name }) => (/runs\/\w+1\//.test(name) ? { kind: 'stall' } : null))
@@ -69,8 +75,8 @@ scenario('any one corrupt or missing object fails the restore and is named', asy
   const { bucket } = fixture
   const snapshot = await committed(fixture)
   const store = bucket.connect()
-  assert(bucket.names().length > 10)
-  for (const name of bucket.names()) {
+  assert(snapshotObjects(fixture).length > 10)
+  for (const name of snapshotObjects(fixture)) {
     const bytes = await store.get(name)
     for (const context of [() => bucket.flipBit(name, 20, 0), () => bucket.lose(name)]) {
       context()
@@ -111,7 +117,7 @@ scenario('an export that fills the store removes its objects before it tries aga
   )
   const snapshot = await user.snapshot()
   await user.until(async () => /diskFull/.exec((await api.describe(snapshot.ref)).problem))
-  await user.until(async () => (bucket.names().length === 0 ? true : null))
+  await user.until(async () => (snapshotObjects(fixture).length === 0 ? true : null))
   assert.match((await failure(fixture, await start(fixture, snapshot))).reason, /^timed out.*diskFull/)
   bucket.setFaults(null)
   await sleep(fixture.clock, 60_000)
@@ -257,13 +263,15 @@ scenario('garbage collection deletes nothing if the store is newer than the clus
   const { bucket, api } = fixture
   await committed(fixture)
   const store = bucket.connect()
-  const manifest = bucket.names()[0] as string
-  const newer = manifest.replace('/1/', '/2/')
-  await store.put(newer, await store.get(manifest))
+  const manifest = snapshotObjects(fixture).find((name) => name.includes('/manifest-')) ?? assert.fail()
+  // A later state of this cluster has claimed the folder again, and has exported a second snapshot.
+  await store.put(manifest.replace(/1\/manifest-.*/, 'claim-99-abcdef'), Buffer.from('claim'))
+  await store.put(manifest.replace('/1/', '/2/'), await store.get(manifest))
   const all = bucket.names()
-  await assert.rejects(api.collectGarbage(false), { message: /^nothing was deleted.*snapshot 2\b/ })
+  await api.collectGarbage(false)
   assert.deepEqual(bucket.names(), all)
-  await store.delete([newer])
+  // The cluster has left that folder, and never collects it.
+  await store.delete(all)
 })
 
 scenario(

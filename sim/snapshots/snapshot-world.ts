@@ -92,6 +92,11 @@ export function leaderMetric(world: SnapshotWorld, name: string): number {
   return metric?.kind === 'gauge' ? metric.samples.reduce((sum, { value }) => sum + value, 0) : Number.NaN
 }
 
+/** A claim belongs to the snapshot folder, and to no snapshot. */
+export function isClaim(name: string): boolean {
+  return name.includes('/claim-')
+}
+
 /**
  * Drops every snapshot and stops the cluster. No object, pin, descriptor or timer may remain, nor any row of an unpublished
  * restore target.
