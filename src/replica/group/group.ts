@@ -226,6 +226,13 @@ export class Group<Command, Reply> {
     return this.#world.disks?.isSlow === true
   }
 
+  /** Whether a slow WAL write keeps this replica from applying entries that the others have already committed. */
+  get isBehindQuorum(): boolean {
+    if (this.#world.disks?.hasSlowWrite !== true) return false
+    const { commit, persistedIndex } = this.raft.status()
+    return commit > persistedIndex
+  }
+
   /** Whether the peer has reported a slow or hung disk, and so should not lead. */
   isDiskSlowOn(peer: ReplicaId): boolean {
     return this.#world.disks?.isSlowOn(peer) === true

@@ -44,7 +44,10 @@ export type DiskWatchWorld = {
   readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
 }
 
-export type SlowDisks = Pick<DiskWatch, 'isSlow' | 'isSlowOn' | 'areAllSlow' | 'applyPeersOf'>
+export type SlowDisks = Pick<
+  DiskWatch,
+  'isSlow' | 'hasSlowWrite' | 'isSlowOn' | 'areAllSlow' | 'applyPeersOf'
+>
 
 type Write = {
   readonly number: number
@@ -96,6 +99,11 @@ export class DiskWatch {
 
   get isSlow(): boolean {
     return this.#foundSlowMs !== null
+  }
+
+  /** Whether the WAL write in progress is slow, or follows a slow one. Unlike `isSlow`, this also holds during a latency spike. */
+  get hasSlowWrite(): boolean {
+    return this.#pending !== null && this.#streakMs + this.#pending.excessMs >= SLOW_WRITE_MS
   }
 
   /** Whether this disk is slow, but a recent comparison found no peer much faster. */

@@ -45,12 +45,13 @@ export type CommitQueuesSources = Omit<QueueSources, 'remoteLeaderOf'> & {
   readonly logger: Logger
   readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
   readonly self: () => ReplicaId | null
+  readonly groupHere: (group: GroupId) => { readonly isBehindQuorum: boolean } | null
 }
 
 type RemoteError =
   | { readonly name: ErrorName; readonly message: string; readonly hint: string }
   | (Wording & { readonly kind: FailureKind })
-/** The answer of the leader. It has neither `reply` nor `error` if the node does not lead the group. */
+/** The answer of the leader. It has neither `reply` nor `error` if the node does not lead the group, or gives the frame back. */
 type Answer = Sending & { readonly reply?: FrameReply; readonly error?: RemoteError }
 
 export class CommitQueues implements FrameSink {
@@ -209,9 +210,12 @@ export class CommitQueues implements FrameSink {
       if (catalog.known.version < frame.catalogVersion) await catalog.read()
       const group = this.#groupOf(frame)
       if (group !== null && group !== 'several' && router.leaderTerm(group) !== null)
-        answer = {
-          reply: await this.#add(frame, group, { ...readContextOf(this.#sources, lease), signal }, sending),
-        }
+        answer = await this.#runForwarded(
+          frame,
+          group,
+          { ...readContextOf(this.#sources, lease), signal },
+          sending,
+        )
     } catch (error) {
       const isCancelled = signal.aborted && error === signal.reason
       const stored = error instanceof StorageError ? error.name : null
@@ -227,6 +231,33 @@ export class CommitQueues implements FrameSink {
     respond((writer) =>
       withEncoding({ ...answer, ...sending }, (bytes, length) => writer.bytes(bytes.subarray(0, length))),
     )
+  }
+
+  /**
+   * A replica applies only the entries that it has synced. While its disk is slower than those of a quorum, the leader therefore
+   * gives the frame back, and the gateway runs it in its own queue, which learns the outcome from the gateway's replica.
+   */
+  async #runForwarded(
+    frame: Frame,
+    group: GroupId,
+    context: ReadContext & { readonly signal: Cancellation },
+    sending: Sending,
+  ): Promise<{ readonly reply?: FrameReply }> {
+    const { clock, groupHere } = this.#sources
+    const isBehind = (): boolean => groupHere(group)?.isBehindQuorum === true
+    if (isBehind()) return {}
+    const added = this.#add(frame, group, context, sending)
+    const { promise: givenBack, resolve: giveBack } = Promise.withResolvers<null>()
+    const check = (): void => {
+      if (isBehind()) giveBack(null)
+      else timer = clock.setTimer(LEADER_CHECK_MS, check)
+    }
+    let timer = clock.setTimer(LEADER_CHECK_MS, check)
+    const reply = await Promise.race([added, givenBack]).finally(() => timer.cancel())
+    if (reply !== null) return { reply }
+    sending.mayHaveApplied ||= writes(frame)
+    context.signal.abort()
+    return {}
   }
 }
 
