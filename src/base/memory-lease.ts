@@ -65,6 +65,13 @@ export interface MemoryLease {
    * must allocate little until the result settles. It settles as `reads` does, after those nested leases have ended or stalled.
    */
   lendTo<Result>(reads: Promise<Result>): Promise<Result>
+  /** Marks the call as waiting in a commit queue until `ended` settles. */
+  markQueued(ended: Promise<unknown>): void
+  /**
+   * Marks the call as executing at the front of a commit queue until `ended` settles. The queued calls cannot end before it, so
+   * its requests for memory come first, and do not wait for theirs.
+   */
+  markAwaited(ended: Promise<unknown>): void
   /** Call when the reply is encoded or the caller has gone. */
   release(): void
 }
@@ -103,6 +110,8 @@ export const UNLIMITED_LEASES: MemoryLeases & ReplicationMemory = {
     heldBeside: () => 0,
     free: () => {},
     lendTo: (reads) => reads,
+    markQueued: () => {},
+    markAwaited: () => {},
     release: () => {},
   }),
 }

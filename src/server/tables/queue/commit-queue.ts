@@ -64,6 +64,7 @@ export class CommitQueue implements RoundOwner {
   add(frame: Frame, context: ReadContext, sending: Sending): Promise<FrameReply> {
     const queued = new QueuedFrame(frame, context, sending, ++this.#lastSerial)
     this.#waiting.push(queued)
+    context.lease.markQueued(queued.reply.promise)
     this.advance()
     return queued.reply.promise
   }

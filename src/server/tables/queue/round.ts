@@ -100,6 +100,7 @@ export class Round {
     const context = lease === null ? (first as QueuedFrame).context : readContextOf(queue.sources, lease)
     const timer = reads || !isShared ? clock.setTimer(SLOW_MS, this.#onSlow) : null
     const executed = first === undefined ? Promise.resolve() : this.#run(frames, context, isShared)
+    if (!isShared) context.lease.markAwaited(executed)
     void executed
       .catch((error: unknown) => this.#onExecutionFailed(error))
       .then(() => {

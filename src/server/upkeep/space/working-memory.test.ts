@@ -330,3 +330,18 @@ test('a stalled upload that completes waits for the call that was granted its me
   await pass()
   assert.equal(isAdmitted, true)
 })
+
+test('the front of a commit queue waits neither for the calls behind it, nor for older waits', async () => {
+  const { leases, start, pass } = createWorld()
+  const older = leases.open(MEMORY_COSTS.grpc)
+  const [front, behind] = [start(20), start(70)]
+  const never = new Promise(() => {})
+  for (const { lease } of [front, behind]) lease.markQueued(never)
+  front.lease.markAwaited(never)
+  const calls = [start(60, older), start(50, front.lease)]
+  await pass()
+  assert.deepEqual(
+    calls.map(({ state }) => state),
+    ['waiting', 'running'],
+  )
+})

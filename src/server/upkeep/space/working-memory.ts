@@ -76,6 +76,8 @@ type Account = {
   /** When the call last asked for memory or was granted it. */
   activeMs: number
   waitCount: number
+  /** The numbers of the call's frames that are in a commit queue, and of those that are executing in a round of their own. */
+  readonly frames: { queued: number; awaited: number }
   isReleased: boolean
   wasRefused?: true
 }
@@ -158,6 +160,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       bytes: 0,
       activeMs: 0,
       waitCount: 0,
+      frames: { queued: 0, awaited: 0 },
       isReleased: false,
     }
     return {
@@ -177,6 +180,10 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
         this.#set(account, part, 0)
       },
       lendTo: (reads) => (account.bytes === 0 ? reads : this.#lend(account, reads)),
+      markQueued: (ended) => {
+        if (account.bytes > 0) countUntil(ended, account.frames, 'queued')
+      },
+      markAwaited: (ended) => countUntil(ended, account.frames, 'awaited'),
       release: () => this.#release(account),
     }
   }
@@ -461,10 +468,12 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     })
   }
 
-  /** The oldest wait, unless a running call may be waiting for a nested one. */
+  /** The oldest wait, unless a running call may be waiting for a nested one, or for the front of a commit queue. */
   #nextWait(): Wait | undefined {
     const borrowing = this.#loans.size > 0 && this.#waits.find((wait) => this.#loansFor(wait).length > 0)
     if (borrowing) return borrowing
+    const front = this.#waits.find(({ account }) => account.frames.awaited > 0)
+    if (front !== undefined) return front
     const nested = this.#waits.find(({ account }) => account.isNested)
     const isAwaited = nested !== undefined && [...this.#accounts].some((one) => this.#mayAwait(one, nested))
     return isAwaited ? nested : this.#waits[0]
@@ -486,7 +495,9 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     let [runningBytes, stoppedBytes] = [this.#awaitedBytes, 0]
     for (const other of this.#accounts) {
       if (other === wait.account) continue
-      const isPaused = other.waitCount > 0 || loans.some(({ lender }) => lender === other)
+      const isBehind =
+        wait.account.frames.awaited > 0 && other.frames.queued > 0 && other.frames.awaited === 0
+      const isPaused = isBehind || other.waitCount > 0 || loans.some(({ lender }) => lender === other)
       // A nested lease may be what that call is waiting for.
       const isComputing = !wait.account.isNested && (other.parts.has('parsed') || other.parts.has('values'))
       if (!isPaused && nowMs - other.activeMs < (isComputing ? COMPUTING_MS_MAX : STALLED_MS))
@@ -576,4 +587,10 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       if (this.#reclaimingUntilMs === untilMs) this.#reclaimingUntilMs = Number.NEGATIVE_INFINITY
     })
   }
+}
+
+function countUntil(ended: Promise<unknown>, counts: Account['frames'], name: keyof Account['frames']): void {
+  counts[name] += 1
+  const end = (): void => void (counts[name] -= 1)
+  ended.then(end, end)
 }
