@@ -93,6 +93,24 @@ scenario(
   },
 )
 
+scenario(
+  'an abandoned attempt to drop a rule does not drop its successor',
+  async ({ cluster, db, blog, wait }, t) => {
+    const tables = await blog()
+    const added = Promise.withResolvers<void>()
+    // The first attempt stalls in its read of the catalog, and the handle repeats the call on a new connection.
+    intercept(t, [CollectionCatalog.prototype, 'read'], (read) => {
+      cluster.network.reset('application', 'n1')
+      return added.promise.then(read)
+    })
+    await db.tables.dropReference('comments', RULE)
+    await db.tables.addReference('comments', RULE)
+    added.resolve()
+    await wait(1_000)
+    await assertEnforced(tables)
+  },
+)
+
 scenario('an interrupted add binds new writes, and its repetition decides', async ({ db, blog }, t) => {
   const { posts, comments } = await blog(null)
   const interrupt = (pattern: RegExp): Promise<void> => {

@@ -146,7 +146,11 @@ export function databaseOf({ database }: Pick<Call, 'database'>, { db_name }: Of
  * to its previous collection would be lost (docs/internals/design/collections/collection-names.md).
  */
 export async function describedCollection(call: Call, request: OfCollection): Promise<Collection> {
-  return findCollection(await call.catalog.read(), call, request)
+  const collections = await call.catalog.read()
+  // The read waits for as long as this node has no quorum. If the client has meanwhile repeated a schema change through another
+  // node, this attempt could undo the changes that the client has made since.
+  call.signal?.throwIfAborted()
+  return findCollection(collections, call, request)
 }
 
 export function findCollection(
