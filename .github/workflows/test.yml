@@ -29,20 +29,19 @@ jobs:
       - run: npm ci
       - run: npm test
 
-  # The addons and the built package, under the Node.js of the matrix instead of the pinned one that npm scripts use.
+  # The addons and the built package, under the runner's Node.js instead of the pinned one that npm scripts use.
   platform:
     strategy:
       fail-fast: false
       matrix:
         os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15, windows-2025]
-        node: [22, 26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5
         with:
-          node-version: ${{ matrix.node }}
+          node-version: 26
           cache: npm
       - run: npm ci
       - run: >-

@@ -1,6 +1,6 @@
 # From the root of a checkout: docker build --file deploy/docker/Dockerfile --tag holdfast:0.12.0 .
 # The RocksDB binary is built for glibc, so the image is based on Debian.
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libatomic1
 WORKDIR /opt/holdfast
 COPY . .
@@ -10,7 +10,7 @@ RUN find node_modules/*/prebuilds -mindepth 1 -maxdepth 1 ! -name "linux-$(node 
     && find node_modules -type f -regextype posix-extended -regex '.*\.(bare|[ch](pp)?|d\.[cm]?ts|[cm]?[jt]s\.map)' -delete \
     && find node_modules -type d -empty -delete
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 RUN apt-get update && apt-get install -y --no-install-recommends libatomic1 ca-certificates \
     && rm -rf /var/lib/apt/lists/* \
     && install -d -o 1000 -g 1000 /var/lib/holdfast \

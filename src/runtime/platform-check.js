@@ -22,10 +22,9 @@ const THIS_HOST = {
 }
 
 export function findNodeProblem(version = THIS_HOST.nodeVersion) {
-  const [major, minor] = version.split('.').map(Number)
-  // 22.15 added Zstandard to node:zlib. Keep in step with `engines` in package.json.
-  if (major >= 24 || (major === 22 && minor >= 15)) return null
-  return `Holdfast needs Node.js 22 (22.15 or later), 24 or newer, but this is Node.js ${version}.`
+  // Keep in step with `engines` in package.json.
+  if (Number.parseInt(version, 10) >= 26) return null
+  return `Holdfast needs Node.js 26 or later, but this is Node.js ${version}.`
 }
 
 export function findPlatformProblem(host = THIS_HOST) {

@@ -7,7 +7,7 @@ function problemOf(linkerError: string, changes: Partial<Host> = {}): string {
     runtime: 'Node.js',
     isBundled: false,
     resolve: () => {},
-    nodeVersion: '24.0.0',
+    nodeVersion: '26.0.0',
     platform: 'linux',
     arch: 'x64',
     glibcVersion: () => '2.34',
@@ -25,11 +25,11 @@ test('the host that runs the tests is supported', () => {
   assert.equal(findPlatformProblem(), null)
 })
 
-test('Node.js 22.15, 24 and later are accepted', () => {
-  for (const version of ['22.15.0', '24.0.0', '26.10.0', '100.0.0'])
+test('Node.js 26 and later are accepted', () => {
+  for (const version of ['26.0.0', '26.10.0', '100.0.0'])
     assert.equal(findNodeProblem(version), null)
-  for (const nodeVersion of ['12.22.9', '20.19.0', '22.2.0', '22.14.0', '23.0.0']) {
-    assert.match(problemOf('', { nodeVersion }), new RegExp(`22.15 or later.*this is Node.js ${nodeVersion}`))
+  for (const nodeVersion of ['12.22.9', '22.15.0', '24.24.0', '25.9.0']) {
+    assert.match(problemOf('', { nodeVersion }), new RegExp(`26 or later.*this is Node.js ${nodeVersion}`))
   }
 })
 

@@ -144,7 +144,7 @@ function missingPackageError(cause: Error & { readonly code?: unknown }): Storag
   if (name === undefined) return null
   return storageError('notSupported', {
     message: `this feature needs the package ${name}, which is not installed`,
-    hint: 'Install the optional dependencies: run npm install --include=optional with Node.js 22 or later.',
+    hint: 'Install the optional dependencies: run npm install --include=optional with Node.js 26 or later.',
     cause,
   })
 }

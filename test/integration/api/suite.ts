@@ -1,6 +1,6 @@
 /**
  * The API suite: the cases of every `*-cases` file in this directory, on one database. Cases import only types from
- * `holdfast`, and use names of keys and collections that no other case uses. They also run uncompiled on Node.js 22, which lacks `await using`.
+ * `holdfast`, and use names of keys and collections that no other case uses.
  */
 import assert from 'node:assert/strict'
 import { readdirSync } from 'node:fs'

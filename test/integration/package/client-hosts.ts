@@ -108,7 +108,7 @@ export async function checkOtherRuntimes(project: Shell, url: string): Promise<v
     ['Bun', 'bun-1.3.14/bin/bun', '--no-install'],
     ['Bun', 'bun-1.5.0/bin/bun', '--no-install'],
     ['Deno', 'deno-2.5.7/deno', ...denoFlags],
-    ['Deno', 'deno-2.9.6/deno', ...denoFlags],
+    ['Deno', 'deno-2.9.10/deno', ...denoFlags],
   ] as const)
     checkOutput(
       await run(shell, join(HOSTS, program), ...flags, 'client.mjs', url),

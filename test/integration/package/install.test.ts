@@ -1,6 +1,6 @@
 /**
- * Installs Holdfast as docs/guide/install.md describes, and uses it on each supported Node.js version and in the hosts of
- * docs/guide/hosts.md. Needs Linux and an npm registry.
+ * Installs Holdfast as docs/guide/install.md describes, and uses it on the oldest supported Node.js, on the pinned one and in
+ * the hosts of docs/guide/hosts.md. Needs Linux and an npm registry.
  *
  * The tarball is installed with all dependencies, and the git URL without the optional ones. One test shows that both
  * contain the same files, so no other test runs on both.
@@ -30,8 +30,8 @@ import { checkJest, checkVitest } from './runner-recipes.ts'
 import { checkSelfRestore } from './self-restore.ts'
 import { checkTimeouts } from './timeouts.ts'
 
-const SUPPORTED = [OLDEST, '24.24.0', PINNED]
-const UNSUPPORTED = '20.19.0'
+const SUPPORTED = [OLDEST, PINNED]
+const UNSUPPORTED = '24.24.0'
 
 async function checkServices(data: string, ...[redis, milvus]: Parameters<ClientWork>): Promise<void> {
   await checkDashboard(data)
@@ -155,14 +155,14 @@ describe('the installed package', { concurrency: 3 }, () => {
 
   it(`as a library, open() rejects on Node.js ${UNSUPPORTED}`, async () => {
     const program = run(await installed(UNSUPPORTED), 'node', 'main.js', 'unsupported')
-    await assert.rejects(program, { stderr: /HoldfastError: Holdfast needs Node.js 22/ })
+    await assert.rejects(program, { stderr: /HoldfastError: Holdfast needs Node.js 26/ })
   })
 
   it(`the CLI rejects Node.js ${UNSUPPORTED} with a one-sentence error`, async () => {
     await assert.rejects(holdfast(await installed(UNSUPPORTED), 'start'), {
       code: 1,
       stdout: '',
-      stderr: `Holdfast needs Node.js 22 (22.15 or later), 24 or newer, but this is Node.js ${UNSUPPORTED}.\n`,
+      stderr: `Holdfast needs Node.js 26 or later, but this is Node.js ${UNSUPPORTED}.\n`,
     })
   })
 

@@ -13,7 +13,7 @@ export const MANIFEST = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf
   readonly devDependencies: Readonly<Record<string, string>>
 }
 
-export const OLDEST = '22.15.0'
+export const OLDEST = '26.0.0'
 export const PINNED: string = process.versions.node
 export const scratch: string = mkdtempSync(join(tmpdir(), 'holdfast-package-'))
 
