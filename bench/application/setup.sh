@@ -12,11 +12,11 @@ cat > package.json <<JSON
 {
   "private": true,
   "dependencies": {
-    "bullmq": "6.9.0",
-    "graphile-worker": "0.18.0",
-    "ioredis": "6.0.0",
+    "bullmq": "6.9.14",
+    "graphile-worker": "0.18.1",
+    "ioredis": "6.2.0",
     "pg": "8.23.1",
-    "pg-boss": "12.40.0"
+    "pg-boss": "12.45.0"
   }
 }
 JSON

@@ -15,11 +15,11 @@ cat > package.json <<JSON
 {
   "private": true,
   "dependencies": {
-    "@lancedb/lancedb": "0.40.0",
-    "@lancedb/lancedb-linux-$architecture-gnu": "0.40.0",
+    "@lancedb/lancedb": "0.41.0",
+    "@lancedb/lancedb-linux-$architecture-gnu": "0.41.0",
     "@zvec/zvec": "0.7.0",
     "@zvec/bindings-linux-$architecture": "0.7.0",
-    "apache-arrow": "18.1.0"
+    "apache-arrow": "21.2.0"
   }
 }
 JSON
