@@ -21,7 +21,6 @@ const OTHER_FLAGS = [
   '--cascade',
   '--url',
   '--expose-gc',
-  '--experimental-wasm-jspi',
   '--max-old-space-size',
 ]
 const NAME = /^[a-z][a-z-]*(?=['".,)]*$)/

@@ -178,7 +178,7 @@ export class LuaEngine {
     return null
   }
 
-  /** Enforces the log limits inside the engine, so that a worker thread cannot flood the event loop with messages. */
+  /** Limits the number and length of a job's log lines, so that a script cannot flood the log. */
   #log(level: number, message: ByteString): void {
     const running = this.#running as Running
     running.logLines += 1

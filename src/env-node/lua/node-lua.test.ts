@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import type { LuaJob, LuaOutcome, LuaValue } from '../../env/lua.ts'
-import { HAS_JSPI } from './jspi.ts'
 import { NodeLua } from './node-lua.ts'
 
 const lua = new NodeLua()
@@ -100,56 +99,51 @@ test('library settings last only until the script ends', () => {
   assert.deepEqual(run(probe), replying(['[0.33333333333333,[1,null,null,null,2]]', 200]))
 })
 
-for (const usesThread of HAS_JSPI ? [false, true] : [true]) {
-  const where = usesThread ? 'in a thread' : 'in slices'
-  const runtime = new NodeLua({ usesThread })
-  const host = { call: async (sent: string[]) => sent, log }
-  const finish = (source: string): Promise<LuaOutcome> => runtime.runInBackground(jobOf(source), host).outcome
-  after(() => runtime.close())
+const echo = { call: async (sent: string[]) => sent, log }
+const finish = (source: string): Promise<LuaOutcome> => lua.runInBackground(jobOf(source), echo).outcome
 
-  test(`a background job ${where} computes and calls the host`, async () => {
-    const sum = "local sum = 0 for n = 1, 3e6 do sum = sum + n end return redis.call('sum', sum)"
-    assert.deepEqual(run(sum), { kind: 'stopped' })
-    assert.deepEqual(await finish(sum), replying(['sum', '4500001500000']))
-    const nested = `local ok, reason = pcall(function() error(redis.call('a')[1], 0) end)
+test('a background job computes and calls the host', async () => {
+  const sum = "local sum = 0 for n = 1, 3e6 do sum = sum + n end return redis.call('sum', sum)"
+  assert.deepEqual(run(sum), { kind: 'stopped' })
+  assert.deepEqual(await finish(sum), replying(['sum', '4500001500000']))
+  const nested = `local ok, reason = pcall(function() error(redis.call('a')[1], 0) end)
       return {reason, coroutine.wrap(function() return redis.call('b') end)(),
         (string.gsub('c', '.', function(c) return redis.call(c)[1] end))}`
-    assert.deepEqual(await finish(nested), replying(['a', ['b'], 'c']))
-  })
+  assert.deepEqual(await finish(nested), replying(['a', ['b'], 'c']))
+})
 
-  test(`a background job ${where} survives the exhaustion of memory and stack`, async () => {
-    assert.deepEqual(await finish("pcall(function() local s = 'x' while true do s = s .. s end end)"), {
-      kind: 'crashed',
-      reason: 'not enough memory',
-    })
-    const recursion = 'local function f() return assert(pcall(f)) end return f()'
-    assert.match(JSON.stringify(await finish(recursion)), /stack/)
-    assert.deepEqual(await finish('return 1'), replying(1))
+test('a background job survives the exhaustion of memory and stack', async () => {
+  assert.deepEqual(await finish("pcall(function() local s = 'x' while true do s = s .. s end end)"), {
+    kind: 'crashed',
+    reason: 'not enough memory',
   })
+  const recursion = 'local function f() return assert(pcall(f)) end return f()'
+  assert.match(JSON.stringify(await finish(recursion)), /stack/)
+  assert.deepEqual(await finish('return 1'), replying(1))
+})
 
-  test(`a background job ${where} lets the event loop run, and can be stopped`, async () => {
-    for (const loop of ['', "redis.call('again')", "redis.sha1hex('x')", 'pcall(error)']) {
-      const call = (): null => {
-        timer ??= setImmediate(() => endless.stop())
-        return null
-      }
-      let timer: NodeJS.Immediate | undefined
-      const endless = runtime.runInBackground(jobOf(`redis.call('started') while true do ${loop} end`), {
-        call,
-        log,
-      })
-      assert.deepEqual(await endless.outcome, { kind: 'stopped' })
+test('a background job lets the event loop run, and can be stopped', async () => {
+  for (const loop of ['', "redis.call('again')", "redis.sha1hex('x')", 'pcall(error)']) {
+    const call = (): null => {
+      timer ??= setImmediate(() => endless.stop())
+      return null
     }
-  })
+    let timer: NodeJS.Immediate | undefined
+    const endless = lua.runInBackground(jobOf(`redis.call('started') while true do ${loop} end`), {
+      call,
+      log,
+    })
+    assert.deepEqual(await endless.outcome, { kind: 'stopped' })
+  }
+})
 
-  test(`a background job ${where} fails with the host's exception`, async () => {
-    const call = (): never => assert.fail('host bug')
-    await assert.rejects(
-      runtime.runInBackground(jobOf("pcall(redis.call, 'x')"), { call, log }).outcome,
-      /host bug/,
-    )
-  })
-}
+test("a background job fails with the host's exception", async () => {
+  const call = (): never => assert.fail('host bug')
+  await assert.rejects(
+    lua.runInBackground(jobOf("pcall(redis.call, 'x')"), { call, log }).outcome,
+    /host bug/,
+  )
+})
 
 test('hashing uses fuel', () => {
   const source = 'for turn = 1, ARGV[2] do redis.sha1hex(ARGV[1]) end return 1'
@@ -177,7 +171,7 @@ test('the host receives at most 100 log lines, each truncated to 16 KiB', () => 
   assert.deepEqual(lengths, new Array(100).fill(16_384))
 })
 
-test('a background job is not charged for what its thread does meanwhile', { skip: !HAS_JSPI }, async (t) => {
+test('a background job is not charged for what its thread does meanwhile', async (t) => {
   let usedUs = 0
   t.mock.method(process, 'threadCpuUsage', (since?: NodeJS.CpuUsage) => ({
     user: usedUs - (since?.user ?? 0),

@@ -11,33 +11,23 @@ import type {
   LuaRuntime,
   LuaValue,
 } from '../../env/lua.ts'
-import { HAS_JSPI } from './jspi.ts'
 import { INLINE_FUEL, LuaEngine } from './lua-engine.ts'
-import { LuaThread } from './lua-thread.ts'
 import { SlicedLua } from './sliced-lua.ts'
 
 /** A background interpreter is kept this long for the next long script. */
 const IDLE_MS = 30_000
 
-type Background = SlicedLua | LuaThread
-
 export class NodeLua implements LuaRuntime {
   readonly #engine = new LuaEngine()
-  readonly #usesThread: boolean
   #runningJobs = 0
-  #idle: { readonly background: Background; readonly timer: NodeJS.Timeout } | null = null
-
-  constructor({ usesThread }: { readonly usesThread: boolean } = { usesThread: !HAS_JSPI }) {
-    this.#usesThread = usesThread
-  }
+  #idle: { readonly background: SlicedLua; readonly timer: NodeJS.Timeout } | null = null
 
   run(job: LuaJob, host: LuaHost<LuaValue | undefined>): LuaOutcome {
     return this.#engine.run(job, host, INLINE_FUEL)
   }
 
   runInBackground(job: LuaJob, host: BackgroundHost): BackgroundJob {
-    const background =
-      this.#takeIdle() ?? (this.#usesThread ? new LuaThread() : new SlicedLua(() => this.#runningJobs))
+    const background = this.#takeIdle() ?? new SlicedLua(() => this.#runningJobs)
     let isOver = false
     this.#runningJobs += 1
     const outcome = background.run(job, host).finally(() => {
@@ -48,9 +38,7 @@ export class NodeLua implements LuaRuntime {
       this.#idle = { background, timer: setTimeout(() => this.close(), IDLE_MS).unref() }
     })
     const stop = (): void => (isOver ? undefined : background.close())
-    return background instanceof SlicedLua
-      ? { outcome, stop, cpuMs: () => background.cpuMs }
-      : { outcome, stop }
+    return { outcome, stop, cpuMs: () => background.cpuMs }
   }
 
   /** Releases the idle interpreter. The owner of a running job stops that job. */
@@ -58,7 +46,7 @@ export class NodeLua implements LuaRuntime {
     this.#takeIdle()?.close()
   }
 
-  #takeIdle(): Background | null {
+  #takeIdle(): SlicedLua | null {
     const idle = this.#idle
     this.#idle = null
     clearTimeout(idle?.timer)
