@@ -1,4 +1,4 @@
-/** The signal of one request, made as docs/guide/deploying.md advises: it aborts if the client leaves, or after a timeout. */
+/** The signal of one request, which aborts if the client leaves, or after a timeout. */
 
 /** The options of each call of a request. */
 export type RequestOptions = { readonly signal?: AbortSignal }

@@ -2,7 +2,6 @@
 
 import { DataType, type Field } from '../../state/tables/schema.ts'
 import { toBase64 } from '../../state/tables/values/bytes-fields.ts'
-import { float16Value } from '../../state/tables/values/vector-values.ts'
 
 export function readableValue({ type, elementType }: Field, value: unknown): unknown {
   if (value === null) return null
@@ -19,8 +18,9 @@ export function readableValue({ type, elementType }: Field, value: unknown): unk
     )
   if (type === DataType.binaryVector) return [...(value as Uint8Array)]
   if (type !== DataType.float16Vector && type !== DataType.bfloat16Vector) return value
-  const halves = new Uint16Array((value as Uint8Array).slice().buffer)
-  return Array.from(halves, type === DataType.float16Vector ? float16Value : fromBfloat16).map(shortestFloat)
+  const { buffer } = (value as Uint8Array).slice()
+  if (type === DataType.float16Vector) return Array.from(new Float16Array(buffer), shortestFloat)
+  return Array.from(new Uint16Array(buffer), fromBfloat16).map(shortestFloat)
 }
 
 /** A short decimal that converts back to the same 32-bit float. */

@@ -113,7 +113,7 @@ class IncomingFiles implements IncomingEngine {
   async append(bytes: Uint8Array): Promise<void> {
     assert(this.#doneBytes + bytes.length <= this.totalBytes, 'the bytes exceed the checkpoint')
     try {
-      for (let at = 0; at < bytes.length && this.#failure === null; )
+      for (let at = 0; at < bytes.length && this.#failure === null;)
         at += await this.#write(bytes.subarray(at))
     } catch (error) {
       this.#fail(error)
@@ -222,7 +222,6 @@ class IncomingFiles implements IncomingEngine {
     } finally {
       await handle.close()
     }
-    // For an empty buffer, the `crc32` of Node.js 22 can return 0 instead of the seed.
-    return { bytes: bytes + edit.length, crc: edit.length === 0 ? crc : crc32(edit, crc) }
+    return { bytes: bytes + edit.length, crc: crc32(edit, crc) }
   }
 }

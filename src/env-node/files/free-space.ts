@@ -4,7 +4,7 @@ import { statfs } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import type { FreeSpace } from '../../env/disk.ts'
 
-/** The fields of `statfs` that are used. Older Node releases omit `frsize`. */
+/** The fields of `statfs` that are used. Node.js 26.0 omits `frsize`. */
 export type FilesystemStatus = Readonly<Record<'bsize' | 'blocks' | 'bavail' | 'files' | 'ffree', number>> & {
   readonly frsize?: number
 }

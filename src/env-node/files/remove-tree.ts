@@ -3,10 +3,7 @@ import fs from 'node:fs'
 
 const ATTEMPTS_MAX = 10
 
-/**
- * Starts again if a file appears during the removal. The `maxRetries` of Node.js 22 does not help there: it repeats the last
- * `rmdir` without listing the directory again.
- */
+/** Starts again if a file appears during the removal. */
 export function removeTreeSync(directory: string): void {
   for (let attempts = 1; ; attempts++) {
     try {

@@ -101,8 +101,7 @@ export class Callbacks {
     try {
       return await run.run(callback, attempt.transactionFor(run))
     } finally {
-      // On Node.js 22, an enabled AsyncLocalStorage slows down every promise of the process.
-      if (--this.#count === 0) this.#context.disable()
+      this.#count -= 1
     }
   }
 }

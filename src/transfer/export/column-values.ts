@@ -3,7 +3,6 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../../state/tables/column.ts'
 import { DataType, type Field } from '../../state/tables/schema.ts'
-import { float16Value } from '../../state/tables/values/vector-values.ts'
 
 export type Value = boolean | number | bigint | string | readonly Value[] | null
 
@@ -60,7 +59,7 @@ function valueAt(type: DataType, column: Column, row: number): Value {
 
 function vectorItems(type: DataType, buffer: ArrayBuffer): number[] {
   if (type === DataType.floatVector) return Array.from(new Float32Array(buffer))
-  if (type === DataType.float16Vector) return Array.from(new Uint16Array(buffer), float16Value)
+  if (type === DataType.float16Vector) return Array.from(new Float16Array(buffer))
   if (type === DataType.bfloat16Vector)
     return Array.from(
       new Float32Array(Uint32Array.from(new Uint16Array(buffer), (bits) => bits << 16).buffer),

@@ -7,6 +7,7 @@
 import { existsSync } from 'node:fs'
 import { rm, writeFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import { afterKey } from '../../api/operations/reads/row-pages.ts'
 import type { CallNode } from '../../api/operations/table.ts'
@@ -20,7 +21,6 @@ import { createReporter, type Reporter, rowsText } from '../../cli-support/progr
 import { reportError } from '../../cli-support/report-error.ts'
 import { rename } from '../../env-node/files/busy-files.ts'
 import { syncFolder } from '../../env-node/files/sync-folder.ts'
-import { loadSqlite } from '../../env-node/locks/sqlite-lock-file.ts'
 import { writableFields } from '../../milvus/json/column-builder.ts'
 import { shardByOf } from '../../milvus/sharded-tables.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
@@ -153,7 +153,7 @@ async function writeDatabase(
   await rm(partial, { force: true })
   // SQLite would create the file readable by all users. It keeps the mode of an existing one, also for its journal.
   await writeFile(partial, '', { flag: 'wx', mode: 0o600 })
-  const file = new (loadSqlite().DatabaseSync)(partial)
+  const file = new DatabaseSync(partial)
   try {
     const tables = new SqliteTables(file, sources)
     await fill(async (source, pages) => {

@@ -1,7 +1,4 @@
-/**
- * Node.js 22.15 collects an `AbortSignal.timeout` that only `AbortSignal.any` refers to. The guide's handler and the library
- * must time out there too.
- */
+/** The guide's handler and the library must time out even if a garbage collection runs while they wait for an `AbortSignal.timeout`. */
 import assert from 'node:assert/strict'
 import { stripTypeScriptTypes } from 'node:module'
 import { readManualProgram } from '../library-manual.ts'

@@ -32,7 +32,8 @@ function denseBytes(field: VectorField, value: unknown): Uint8Array {
   const floats = toFloats(items)
   if (type === DataType.floatVector)
     return new Uint8Array(floats.buffer, floats.byteOffset, floats.byteLength)
-  const halves = Uint16Array.from(floats, type === DataType.float16Vector ? float16Bits : bfloat16Bits)
+  const halves =
+    type === DataType.float16Vector ? new Float16Array(floats) : Uint16Array.from(floats, bfloat16Bits)
   return new Uint8Array(halves.buffer)
 }
 
@@ -89,22 +90,4 @@ function bfloat16Bits(value: number): number {
   scratchFloat[0] = value
   const bits = scratchBits[0] as number
   return Number.isNaN(value) ? 0x7fc0 : (bits + 0x7fff + ((bits >>> 16) & 1)) >>> 16
-}
-
-export function float16Value(bits: number): number {
-  const [sign, exponent, fraction] = [bits >>> 15 === 0 ? 1 : -1, (bits >>> 10) & 0x1f, bits & 0x3ff]
-  if (exponent === 0x1f) return fraction === 0 ? sign * Number.POSITIVE_INFINITY : Number.NaN
-  return sign * (exponent === 0 ? fraction * 2 ** -24 : (1024 + fraction) * 2 ** (exponent - 25))
-}
-
-/** Rounds to nearest, ties to even. Node.js 22 has no Float16Array. */
-function float16Bits(value: number): number {
-  scratchFloat[0] = value
-  const bits = scratchBits[0] as number
-  const sign = (bits >>> 16) & 0x8000
-  const exponent = Math.max(((bits >>> 23) & 0xff) - 127, -14)
-  if (exponent > 15) return sign | 0x7c00
-  const steps = Math.abs(value) * 2 ** (10 - exponent)
-  const rounded = steps % 2 === 0.5 ? Math.floor(steps) : Math.round(steps)
-  return sign | ((exponent + 14) * 1024 + rounded)
 }

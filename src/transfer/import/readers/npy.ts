@@ -2,7 +2,6 @@
 import { Buffer } from 'node:buffer'
 import { type FileHandle, open } from 'node:fs/promises'
 import { DataType } from '../../../state/tables/schema.ts'
-import { float16Value } from '../../../state/tables/values/vector-values.ts'
 import { invalidInput } from '../source.ts'
 import { BLOCK_BYTES, BLOCK_ROWS_MAX, type FileReader, type RowBlock } from './reader.ts'
 import { readView, rowsOfColumns } from './typed-values.ts'
@@ -10,7 +9,9 @@ import { readView, rowsOfColumns } from './typed-values.ts'
 const NAMES = ['row', 'vector']
 const HEADER_BYTES_MAX = 65_536
 const DECODERS: Readonly<Record<string, (buffer: ArrayBuffer) => ArrayLike<number | bigint>>> = {
-  f2: (buffer) => Float32Array.from(new Uint16Array(buffer), float16Value),
+  // A NaN loses its sign and payload, so that every NaN has the same bits.
+  f2: (buffer) =>
+    Float32Array.from(new Float16Array(buffer), (item) => (Number.isNaN(item) ? Number.NaN : item)),
   f4: (buffer) => new Float32Array(buffer),
   f8: (buffer) => new Float64Array(buffer),
   i1: (buffer) => new Int8Array(buffer),

@@ -6,9 +6,8 @@
 
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
-import type { DatabaseSync, SQLOutputValue } from 'node:sqlite'
+import { DatabaseSync, type SQLOutputValue } from 'node:sqlite'
 import { fileURLToPath, pathToFileURL } from 'node:url'
-import { loadSqlite } from '../../../env-node/locks/sqlite-lock-file.ts'
 import { sizeOfValues } from '../../../milvus/json/column-builder.ts'
 import { DataType } from '../../../state/tables/schema.ts'
 import { BadValue } from '../../../state/tables/values/bad-value.ts'
@@ -35,7 +34,7 @@ export async function openSqlite(location: string): Promise<SqlDatabase> {
       )
     }
   }
-  const file = attempt(() => new (loadSqlite().DatabaseSync)(resolve(path), { readOnly: true }))
+  const file = attempt(() => new DatabaseSync(resolve(path), { readOnly: true }))
   const query: Query = <Row>(sql: string, ...values: string[]) =>
     attempt(() => file.prepare(sql).all(...values)) as Row[]
   file.function('holdfast_time', { deterministic: true, useBigIntArguments: true }, sqliteTime)
@@ -118,6 +117,4 @@ function* readBlocks(file: DatabaseSync, from: string, reads: readonly ColumnRea
     bytes = 0
   }
   yield block
-  // Using the statement here keeps it reachable: Node.js 22 finalizes a collected statement during its iteration.
-  statement.setReadBigInts(false)
 }
