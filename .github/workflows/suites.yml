@@ -53,7 +53,21 @@ jobs:
       - if: matrix.container == ''
         uses: actions/setup-python@v6
         with:
-          python-version: '3.11'
+          python-version-file: .python-version
+      - if: contains(fromJSON('["redis", "bullmq", "compiled_sdks"]'), matrix.suite)
+        uses: actions/setup-go@v6
+        with:
+          go-version: '1.27'
+          cache: false
+      - if: matrix.suite == 'compiled_sdks'
+        uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - if: matrix.suite == 'compiled_sdks'
+        run: |
+          curl -fsSL https://archive.apache.org/dist/maven/maven-3/3.10.3/binaries/apache-maven-3.10.3-bin.tar.gz | tar -xz -C "$RUNNER_TEMP"
+          echo "$RUNNER_TEMP/apache-maven-3.10.3/bin" >>"$GITHUB_PATH"
       - if: matrix.container == ''
         uses: mamba-org/setup-micromamba@v2
       - run: bash tools/setup-debian.sh

@@ -132,7 +132,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'redis',
     summary: 'Comparison with redis-server; Redis libraries, Sentinel and `import redis`',
-    needs: 'Go, Python 3.11',
+    needs: 'Go 1.27, Python 3.14',
     stages: RELEASE_AND_NIGHTLY,
     load: 'alone',
     setup: [REDIS_LIBRARIES],
@@ -291,7 +291,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'milvus',
     summary: "pymilvus and earlier versions of Milvus' Node.js SDK",
-    needs: 'Python 3.11',
+    needs: 'Python 3.14',
     stages: RELEASE_AND_NIGHTLY,
     load: 'shared',
     setup: ['bash test/compatibility/milvus-clients/setup.sh'],
@@ -308,7 +308,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'retrieval',
     summary: 'BM25 against bm25s; tokens against Jieba and Snowball; LangChain and LlamaIndex',
-    needs: 'Python 3.11',
+    needs: 'Python 3.14',
     stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: ['bash test/compatibility/retrieval/setup.sh'],
@@ -346,7 +346,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'bullmq',
     summary: 'BullMQ through a failover and under overload',
-    needs: 'Go, Python 3.11',
+    needs: 'Go 1.27, Python 3.14',
     stages: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: [REDIS_LIBRARIES],
@@ -453,7 +453,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
   {
     name: 'compiled_sdks',
     summary: "Milvus' Go and Java SDKs",
-    needs: 'Go 1.24, JDK 17, Maven',
+    needs: 'Go 1.27, JDK 25, Maven 3.10',
     stages: NIGHTLY,
     load: 'shared',
     setup: ['bash test/compatibility/milvus-clients/compiled/setup.sh'],
@@ -462,7 +462,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
   {
     name: 'vectordb_bench',
     summary: 'VectorDBBench on generated vectors',
-    needs: 'Python 3.11',
+    needs: 'Python 3.14',
     stages: NIGHTLY,
     load: 'alone',
     setup: ['bash tools/setup-python.sh vectordb-bench'],

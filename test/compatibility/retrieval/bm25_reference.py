@@ -1,4 +1,4 @@
-"""Ranks documents with bm25s and PyStemmer, which share no code with Holdfast.
+"""Ranks documents with bm25s and snowballstemmer, which share no code with Holdfast.
 
 For each set of deleted documents and each query, prints the ten best hits and all that tie with the last.
 """
@@ -7,7 +7,7 @@ import sys
 
 import bm25s
 import numpy
-import Stemmer
+import snowballstemmer
 from bm25s.stopwords import STOPWORDS_EN
 
 K1 = 1.2
@@ -16,7 +16,7 @@ task = json.load(sys.stdin)
 
 def analyze(texts):
     # Milvus removes stop words after stemming; bm25s would remove them before.
-    stemmed = bm25s.tokenize(texts, token_pattern=r"[^\W_]+", stopwords=[], stemmer=Stemmer.Stemmer("english"),
+    stemmed = bm25s.tokenize(texts, token_pattern=r"[^\W_]+", stopwords=[], stemmer=snowballstemmer.stemmer("english"),
                              return_ids=False, show_progress=False)
     stop_words = set(STOPWORDS_EN)
     return [[term for term in terms if term not in stop_words] for terms in stemmed]

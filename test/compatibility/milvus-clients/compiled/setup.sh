@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the sessions of the Go and Java SDKs into .programs, for sdks.test.ts. Needs Go 1.24, a JDK 17 and Maven.
+# Builds the sessions of the Go and Java SDKs into .programs, for sdks.test.ts. Needs Go 1.27, JDK 25 and Maven 3.10.
 # Skips a session whose sources have not changed.
 set -euo pipefail
 cd "$(dirname "$0")"
@@ -10,8 +10,8 @@ build_go() {
 }
 
 build_java() {
-  mvn --batch-mode --quiet --file java/pom.xml dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$1/lib"
-  javac -proc:none -classpath "$1/lib/*" -d "$1" java/Session.java
+  mvn --batch-mode --quiet --file java/pom.xml validate dependency:copy-dependencies -DincludeScope=runtime -DoutputDirectory="$1/lib"
+  javac --release 25 -proc:none -classpath "$1/lib/*" -d "$1" java/Session.java
 }
 
 for language in go java; do

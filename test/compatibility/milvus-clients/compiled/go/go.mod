@@ -1,6 +1,6 @@
 module holdfast.test/session
 
-go 1.24.11
+go 1.27
 
 require github.com/milvus-io/milvus/client/v2 v2.6.2
 
