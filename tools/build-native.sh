@@ -8,8 +8,6 @@ built=$(mktemp -d)
 trap 'rm -r "$built"' EXIT
 # The output has no build ID or compiler version. `nodelete` keeps a library loaded after the thread that loaded it exits.
 flags=(-shared -fPIC -Os -s -nostdlib -fno-ident -Wall -Wextra -Werror -Wl,--build-id=none,-z,nodelete,-z,norelro,-z,noseparate-code)
-x86_64-linux-gnu-gcc "${flags[@]}" -Wl,-soname,libatomic.so.1 libatomic.c -o "$built/libatomic-x64.node"
-aarch64-linux-gnu-gcc "${flags[@]}" -Wl,-soname,libatomic.so.1 libatomic.c -o "$built/libatomic-arm64.node"
 x86_64-linux-gnu-gcc "${flags[@]}" allocator.c -o "$built/allocator-x64.node"
 aarch64-linux-gnu-gcc "${flags[@]}" allocator.c -o "$built/allocator-arm64.node"
 

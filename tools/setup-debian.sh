@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the test dependencies besides Node on Debian or Ubuntu: redis-server and its tools, redis_exporter, a C
 # compiler, the network namespace tools (test/faults/nemesis), openssl, bindfs, Chromium, and promtool to check the alerts.
-# `setup-debian.sh bench` adds etcd and strace, and `setup-debian.sh platforms` Wine, musl, QEMU and a cross compiler. Skips what is already
+# `setup-debian.sh bench` adds etcd and strace, and `setup-debian.sh platforms` musl, QEMU and a cross compiler. Skips what is already
 # installed. Needs root, or sudo without a password.
 set -euo pipefail
 
@@ -9,7 +9,7 @@ packages=(redis-server redis-tools openssl gcc libc6-dev iproute2 procps prometh
 case "${1:-}" in
   '') ;;
   bench) packages+=(etcd-server etcd-client strace) ;;
-  platforms) packages+=(wine wine64 musl unzip gcc-aarch64-linux-gnu libc6-dev-arm64-cross libstdc++6-arm64-cross qemu-user) ;;
+  platforms) packages+=(musl unzip gcc-aarch64-linux-gnu libc6-dev-arm64-cross libstdc++6-arm64-cross qemu-user) ;;
   *)
     echo "setup: unknown argument $1; use bench or platforms" >&2
     exit 2

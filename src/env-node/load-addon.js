@@ -14,14 +14,7 @@ export function loadAddon(name) {
   const load = packageRequire()
   if (!isPrepared && usesMusl()) prepareMusl(load)
   isPrepared = true
-  try {
-    return load(name)
-  } catch (error) {
-    // The stub would hide the real library from the application's other addons, so it is only a fallback.
-    if (!String(error.cause).includes('libatomic.so.1: cannot open shared object file')) throw error
-    load(`../../native/libatomic-${process.arch}.node`)
-    return load(name)
-  }
+  return load(name)
 }
 
 export function loadSearchAddon() {

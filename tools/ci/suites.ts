@@ -226,14 +226,14 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   },
   {
     name: 'platforms',
-    summary: 'Slim images, musl and Wine; the search kernels with sanitizers and on other CPUs',
+    summary: 'Slim images and musl; the search kernels with sanitizers and on other CPUs',
     needs: 'Debian 12 on x64, pip, user namespaces',
     stages: RELEASE_BY_HAND,
     load: 'exclusive',
     setup: ['bash test/faults/platforms/setup.sh'],
     parts: [
       'bash test/faults/platforms/kernels.sh',
-      ...['slim-22', 'slim-24', 'musl', 'windows'].map((name) => `bash test/faults/platforms/run.sh ${name}`),
+      ...['slim', 'musl'].map((name) => `bash test/faults/platforms/run.sh ${name}`),
     ],
   },
   {

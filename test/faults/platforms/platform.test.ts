@@ -27,7 +27,7 @@ after(() => {
   try {
     rmSync(project, { recursive: true, maxRetries: 3 })
   } catch (cause) {
-    // Under Wine, a leaked handle keeps a deleted file in its directory.
+    // On Windows, a leaked handle can keep a deleted file in its directory.
     throw new Error(`not removed: ${readdirSync(project, { recursive: true }).join(', ')}`, { cause })
   }
 })

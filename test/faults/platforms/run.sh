@@ -1,13 +1,12 @@
 #!/usr/bin/env bash
 # Runs the platform tests on stand-ins for other platforms. Needs Debian 12 on x64, user namespaces and `npm run build`.
 #
-#   run.sh [PLATFORM...]    slim-22, slim-24, musl, windows; by default, all
+#   run.sh [PLATFORM...]    slim, musl; by default, all
 #
 # ONLY=REGEXP selects tests by name, and FILES='FILE...' by file.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 
-NODES=$PWD/.programs/platforms/node_modules
 # The GitHub workflow has the same list.
 FILES=${FILES:-test/faults/platforms/platform.test.ts
   src/env-node/files/busy-files.test.ts
@@ -18,11 +17,11 @@ TEST=(--no-warnings --test --test-concurrency=1 --test-reporter=spec --test-name
 
 # Like a slim image, but with only the libraries that Node.js itself needs.
 on_slim() {
-  local node=$NODES/$1/bin/node
+  local node=$PWD/node_modules/node/bin/node
   mkdir "$TMPDIR/lib"
   ldd "$node" | grep -o '/[^ ]*' | xargs cp -t "$TMPDIR/lib"
   mount --bind "$TMPDIR/lib" /usr/lib/x86_64-linux-gnu
-  EXPECTED_LIBRARY=libatomic-x64.node exec "$node" "${TEST[@]}"
+  exec "$node" "${TEST[@]}"
 }
 
 # The loaders of the addons recognise Alpine by a file in /etc.
@@ -40,24 +39,13 @@ on_musl() {
   EXPECTED_LIBRARY=musl-x64.node exec "$musl/node" "${TEST[@]}"
 }
 
-on_windows() {
-  export WINEPREFIX=${WINEPREFIX:-$TMPDIR/wine} WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml,winemenubuilder.exe=' LC_ALL=C.UTF-8
-  trap 'wineserver --kill || true' EXIT
-  wine winecfg -v win10
-  # Node.js cannot use a Unix pipe or terminal as a standard stream under Wine.
-  local status=0
-  wine "$NODES/windows/bin/node.exe" "${TEST[@]}" </dev/null >"$TMPDIR/output" 2>&1 || status=$?
-  cat "$TMPDIR/output"
-  exit "$status"
-}
-
 if [ "${1:-}" = --inside ]; then
   ip link set lo up
-  "on_${2%-*}" "$2"
+  "on_$2"
 fi
 
 bash test/faults/platforms/setup.sh
-[ $# -gt 0 ] || set -- slim-22 slim-24 musl windows
+[ $# -gt 0 ] || set -- slim musl
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
 for platform in "$@"; do

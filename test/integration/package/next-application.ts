@@ -218,7 +218,7 @@ async function checkStandalone(t: TestContext, project: Shell, shell: Shell): Pr
   await t.test('the standalone output has the threads, addons and packages that load on demand', async () => {
     copyFileSync(join(project.cwd, 'main.js'), join(standalone.cwd, 'main.js'))
     assert.equal((await run(standalone, 'node', 'main.js', 'data')).stdout, 'hello\n')
-    // Only slim images and musl load these libraries.
+    // Only musl systems load some of these libraries.
     const native = 'node_modules/holdfast/native'
     await run(standalone, 'diff', '--recursive', native, join(project.cwd, native))
     const modules = [
