@@ -6,8 +6,9 @@ cd "$(dirname "$0")/../native"
 
 built=$(mktemp -d)
 trap 'rm -r "$built"' EXIT
+# Debian 12's GCC calls C23 gnu2x.
 # The output has no build ID or compiler version. `nodelete` keeps a library loaded after the thread that loaded it exits.
-flags=(-shared -fPIC -Os -s -nostdlib -fno-ident -Wall -Wextra -Werror -Wl,--build-id=none,-z,nodelete,-z,norelro,-z,noseparate-code)
+flags=(-std=gnu2x -shared -fPIC -Os -s -nostdlib -fno-ident -Wall -Wextra -Werror -Wl,--build-id=none,-z,nodelete,-z,norelro,-z,noseparate-code)
 x86_64-linux-gnu-gcc "${flags[@]}" allocator.c -o "$built/allocator-x64.node"
 aarch64-linux-gnu-gcc "${flags[@]}" allocator.c -o "$built/allocator-arm64.node"
 
