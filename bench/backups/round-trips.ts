@@ -59,7 +59,7 @@ async function load(db: Database): Promise<void> {
 
 /** Waits for compactions and index builds to end. */
 async function idle({ pid }: BackupNode): Promise<void> {
-  for (let share = 1; share > IDLE.cpuShareMax; ) {
+  for (let share = 1; share > IDLE.cpuShareMax;) {
     const before = cpuMicroseconds([pid])
     await sleep(IDLE.windowMs)
     share = (cpuMicroseconds([pid]) - before) / 1_000 / IDLE.windowMs

@@ -110,7 +110,7 @@ function startLoad(callers: Callers, connect: () => Call): () => Promise<Audit> 
 async function untilServing(call: Call): Promise<void> {
   const endMs = performance.now() + DEFAULT_POLICY.deadlineMs
   // The client sends its calls to the members in turn.
-  for (let successes = 0; successes < MEMBERS; ) {
+  for (let successes = 0; successes < MEMBERS;) {
     try {
       await call('get', '0/0')
       successes += 1

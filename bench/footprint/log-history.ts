@@ -36,7 +36,7 @@ const rounds = numberOption('--rounds', values.rounds)
 async function startLoaded(nodes: number, root: string): Promise<RealCluster> {
   const cluster = await startCluster({ nodes, program: join(root, 'src/cli/main.js') })
   const redis = new Redis((await cluster.leader()).redis)
-  for (let key = 0; key < keys; )
+  for (let key = 0; key < keys;)
     await redis.mset(
       ...Array.from({ length: BATCH_KEYS }, () => [`key:${key++}`, randomBytes(VALUE_BYTES)]).flat(),
     )

@@ -176,7 +176,7 @@ async function settle(build: Build): Promise<void> {
   await send(build, { ...newKeys(), extent: { requests: COUNTED_REQUESTS } })
   const { pids } = await build.server()
   const [beginMs, beginUs] = [performance.now(), cpuMicroseconds(pids)]
-  for (let busyUs = Number.POSITIVE_INFINITY; busyUs > IDLE.cpuUsMax * pids.length; ) {
+  for (let busyUs = Number.POSITIVE_INFINITY; busyUs > IDLE.cpuUsMax * pids.length;) {
     assert(performance.now() - beginMs < IDLE.timeoutMs, `${build.name} does not become idle`)
     const beforeUs = cpuMicroseconds(pids)
     await sleep(IDLE.intervalMs)

@@ -35,7 +35,7 @@ export async function runPipeline(endpoint: Endpoint, pipeline: Pipeline): Promi
 }
 
 async function writeAll(socket: Socket, { count, command }: Pipeline): Promise<void> {
-  for (let index = 0; index < count; ) {
+  for (let index = 0; index < count;) {
     let chunk = ''
     while (index < count && chunk.length < CHUNK_BYTES) chunk += encodeRequest(command(index++))
     if (!socket.write(chunk, 'latin1')) await once(socket, 'drain')
@@ -48,7 +48,7 @@ function readAll(socket: Socket, pipeline: Pipeline, note: (what: string) => voi
     if (socket.destroyed) resolve(0)
     socket.on('close', () => resolve(received))
     socket.on('data', (chunk: Buffer) => {
-      for (let at = 0; at < chunk.length; ) {
+      for (let at = 0; at < chunk.length;) {
         if (skip > 0) {
           const skipped = Math.min(skip, chunk.length - at)
           at += skipped

@@ -97,7 +97,7 @@ async function inBatches(
     placed: new Date(1_700_000_000_000 + 1_000 * ((id * 58_712_347) % 95_000_000)),
   })
   const run = async (caller: number): Promise<void> => {
-    for (let length = 0; (length = Math.min(LOAD_BATCH_ROWS, count - next)) > 0; )
+    for (let length = 0; (length = Math.min(LOAD_BATCH_ROWS, count - next)) > 0;)
       await write(
         Array.from({ length }, () => orderOf(next++)),
         caller,

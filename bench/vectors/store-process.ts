@@ -59,7 +59,7 @@ async function search(
   const clientBegan = process.cpuUsage()
   let started = 0
   const loop = async (client: number): Promise<void> => {
-    for (let nowMs = beganMs; nowMs < beganMs + measureMs || started < searchesMin; ) {
+    for (let nowMs = beganMs; nowMs < beganMs + measureMs || started < searchesMin;) {
       const number = started++
       const at = number % queries.length
       const rows = await searchOne(queries[at] as Float32Array, client, number)

@@ -10,7 +10,7 @@ const CAUSES_MAX = 10
 /** The error and its causes, outermost first. Only the last may be a non-error value. */
 export function causesOf(error: unknown): readonly unknown[] {
   const causes: unknown[] = []
-  for (let at = error; at !== undefined && at !== null && causes.length < CAUSES_MAX; ) {
+  for (let at = error; at !== undefined && at !== null && causes.length < CAUSES_MAX;) {
     causes.push(at)
     at = at instanceof Error ? at.cause : undefined
   }

@@ -80,7 +80,7 @@ function digesting(
 }
 
 async function readAll(engine: Engine, records: RecordSums): Promise<void> {
-  for (let from = EVERYTHING.from; ; ) {
+  for (let from = EVERYTHING.from; ;) {
     const page = await engine.range({ from, to: EVERYTHING.to, limit: PAGE_RECORDS })
     for (const { key, value } of page) records.apply({ kind: 'put', key, value })
     const last = page.at(-1)

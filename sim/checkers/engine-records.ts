@@ -46,7 +46,7 @@ export async function readHeld(host: string, engine: Engine): Promise<Held | nul
   const { data, meta } = applied.epochs
   const records = new Map<string, string>()
   for (const { from, to } of [metaEpochs(meta, meta + 1), dataEpochs(data, data + 1)]) {
-    for (let start = from; ; ) {
+    for (let start = from; ;) {
       const page = await engine.range({ from: start, to, limit: PAGE_RECORDS })
       for (const { key, value } of page) records.set(keys.machineKeyOf(key), value)
       const last = page.at(-1)

@@ -150,7 +150,7 @@ class Search<State, Input, Output> {
     let state = this.#model.initial
     let run: Run<State> = { before: state, calls: NO_CALLS }
     let cursor = this.#first()
-    for (let steps = 0; steps < this.#stepsMax; ) {
+    for (let steps = 0; steps < this.#stepsMax;) {
       if (this.#answersLeft === 0) return 'linearizable'
       assert(cursor !== null, 'a response always follows its invocation')
       const isAnswered = cursor.event.call >= 0

@@ -23,7 +23,7 @@ export function checkpointOf(
   faultOf: () => EngineFault | null,
 ): EngineCheckpoint {
   const tables: Uint8Array[] = []
-  for (let from = ''; ; ) {
+  for (let from = ''; ;) {
     const page = records.range({ from, to: '\xff'.repeat(8), limit: records.size, bytesMax: TABLE_BYTES })
     if (page.length === 0) break
     const writer = new ByteWriter()
@@ -121,7 +121,7 @@ export class ReceivedTables {
   #records(): MemoryTable {
     const records = new MemoryTable()
     for (const table of this.#complete)
-      for (const reader = new ByteReader(table); reader.remaining > 0; )
+      for (const reader = new ByteReader(table); reader.remaining > 0;)
         records.put(reader.byteString(), reader.byteString())
     return records
   }

@@ -157,7 +157,7 @@ async function freeze({ cluster }: Nodes, nodes: readonly SimNode[], forMs: numb
 /** Stalls and resets peer connections, so that gateways retry the commands in flight. */
 async function resetPeers({ cluster, random }: Run, forMs: number): Promise<void> {
   const { network, scheduler, nodes } = cluster
-  for (const endMs = scheduler.nowMs + forMs; scheduler.nowMs < endMs; ) {
+  for (const endMs = scheduler.nowMs + forMs; scheduler.nowMs < endMs;) {
     const [from, to] = random.shuffle(nodes.map(({ host }) => host)) as [string, string]
     network.block(from, to)
     await cluster.run(random.next() * RESET_PAUSE_MS_MAX)

@@ -189,7 +189,7 @@ class Bucket implements SimObjectStore {
   /** The number of names below `name`. */
   #rankOf(name: string): number {
     let low = 0
-    for (let high = this.#names.length; low < high; ) {
+    for (let high = this.#names.length; low < high;) {
       const middle = (low + high) >>> 1
       if ((this.#names[middle] as string) < name) low = middle + 1
       else high = middle

@@ -349,7 +349,7 @@ export class RaftHost {
     const entries: Entry[] = []
     const first = this.#history.get(request.after + 1)
     // Batches have one to three entries.
-    for (let found = first; found !== undefined && entries.length <= request.after % 3; ) {
+    for (let found = first; found !== undefined && entries.length <= request.after % 3;) {
       entries.push(found.entry)
       found = this.#history.get(found.entry.index + 1)
     }

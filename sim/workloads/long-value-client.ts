@@ -35,7 +35,7 @@ export class LongValueClient extends CollectionWorkload {
   }
 
   async #run(): Promise<void> {
-    for (let name: string | undefined; !this.isStopping; ) {
+    for (let name: string | undefined; !this.isStopping;) {
       await sleep(this.world.clock, this.random.next() * PAUSE_MS_MAX)
       // Nodes refuse the collection below cluster version 6.
       name ??= (await this.admin.create({ isKeyed: false, isAutoId: false, shardCount: 1 }, withLongFields))

@@ -45,7 +45,7 @@ export class TextClient extends CollectionWorkload {
 
   async #run(): Promise<void> {
     let name: string | undefined
-    for (let abandoned = 0; !this.isStopping && abandoned < COLLECTIONS_MAX; ) {
+    for (let abandoned = 0; !this.isStopping && abandoned < COLLECTIONS_MAX;) {
       await sleep(this.world.clock, this.random.next() * PAUSE_MS_MAX)
       name ??= (await this.admin.create({ ...SHAPE, shardCount: this.random.between(1, 3) }, textCollection))
         ?.name

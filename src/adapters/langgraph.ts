@@ -85,7 +85,7 @@ export class HoldfastSaver extends BaseCheckpointSaver {
     }
     const filter = Object.entries(options.filter ?? {}).filter(([, value]) => value !== undefined)
     let remaining = options.limit ?? Number.POSITIVE_INFINITY
-    for (let after: string | null | undefined; after !== null && remaining > 0; ) {
+    for (let after: string | null | undefined; after !== null && remaining > 0;) {
       const limit = filter.length > 0 ? PAGE_ROWS : Math.min(remaining, PAGE_ROWS)
       const page: RowPage<CheckpointRow> = await checkpoints.page({
         where,

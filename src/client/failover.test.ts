@@ -259,7 +259,7 @@ test('a host that reports good health is ejected if it stays slow, but not for a
       new Promise((resolve) => rig.clock.setTimer(latencyMs, () => resolve(report)))
     rig.set('a', { latencyMs, probe })
     rig.failover.pool.health.probeAll(0)
-    for (const endMs = rig.clock.monotonic + durationMs; rig.clock.monotonic < endMs; ) await rig.call('read')
+    for (const endMs = rig.clock.monotonic + durationMs; rig.clock.monotonic < endMs;) await rig.call('read')
   }
   await readFor(1, 10)
   await readFor(300, 300)

@@ -174,7 +174,7 @@ export class ReplyQueue {
 
   #appendLarge(): void {
     this.#bufferedBytes = this.#options.bufferedBytes()
-    for (let bytes = 0; bytes < LARGE_BYTES_PER_TURN && !this.#isOverfull(); ) {
+    for (let bytes = 0; bytes < LARGE_BYTES_PER_TURN && !this.#isOverfull();) {
       const chunk = this.#large?.next()
       if (chunk === undefined) return
       if (chunk.done === true) {

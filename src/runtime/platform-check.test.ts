@@ -26,8 +26,7 @@ test('the host that runs the tests is supported', () => {
 })
 
 test('Node.js 26 and later are accepted', () => {
-  for (const version of ['26.0.0', '26.10.0', '100.0.0'])
-    assert.equal(findNodeProblem(version), null)
+  for (const version of ['26.0.0', '26.10.0', '100.0.0']) assert.equal(findNodeProblem(version), null)
   for (const nodeVersion of ['12.22.9', '22.15.0', '24.24.0', '25.9.0']) {
     assert.match(problemOf('', { nodeVersion }), new RegExp(`26 or later.*this is Node.js ${nodeVersion}`))
   }

@@ -11,6 +11,6 @@ prototype.search = function (this: Searcher, ...args) {
   prototype.search = search
   process.kill(process.pid, 'SIGTERM')
   process.kill(process.pid, 'SIGINT')
-  for (const endMs = performance.now() + DURATION_MS; performance.now() < endMs; ) search.apply(this, args)
+  for (const endMs = performance.now() + DURATION_MS; performance.now() < endMs;) search.apply(this, args)
   return search.apply(this, args)
 }

@@ -12,7 +12,7 @@ export function uint(bytes: ByteString, at: number, length: number): number {
 
 function items(bytes: ByteString): ByteString[] {
   const found: ByteString[] = []
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const isLong = bytes.charCodeAt(at) === 0xff
     const length = isLong ? uint(bytes, at + 1, 4) : bytes.charCodeAt(at)
     at += (isLong ? 5 : 1) + length

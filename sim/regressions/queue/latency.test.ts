@@ -71,7 +71,7 @@ async function repeat(
 ): Promise<number[]> {
   const { scheduler, random } = scenario.cluster
   const latencies: number[] = []
-  for (const endMs = scheduler.nowMs + durationMs; scheduler.nowMs < endMs; ) {
+  for (const endMs = scheduler.nowMs + durationMs; scheduler.nowMs < endMs;) {
     await scenario.wait(random.next() * ROUND_TRIP_MS)
     latencies.push(await timed(scenario, call))
   }

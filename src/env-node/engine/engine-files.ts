@@ -155,7 +155,7 @@ export async function checkManifest(
 }
 
 async function readFully(handle: FileHandle, into: Buffer, offset: number): Promise<void> {
-  for (let filled = 0; filled < into.length; ) {
+  for (let filled = 0; filled < into.length;) {
     const { bytesRead } = await handle.read(into, filled, into.length - filled, offset + filled)
     if (bytesRead === 0) throw new Error('a file was truncated while it was read')
     filled += bytesRead

@@ -63,7 +63,7 @@ export class DescriptorCache {
 
 /** Fills `into` or throws. */
 export function readExactly(descriptor: number, path: string, into: Uint8Array, position: number): void {
-  for (let done = 0; done < into.length; ) {
+  for (let done = 0; done < into.length;) {
     const count = readSync(descriptor, into, done, into.length - done, position + done)
     if (count === 0) throw storageError('truncatedData', { message: `${path} ends at ${position + done}` })
     done += count
@@ -90,7 +90,7 @@ export function createSpillFile(
           message: `a spill file needs ${bytes.length} more bytes of disk space, and ${available} are available`,
         })
       const descriptor = descriptors.get(path)
-      for (let done = 0; done < bytes.length; )
+      for (let done = 0; done < bytes.length;)
         done += writeSync(descriptor, bytes, done, bytes.length - done, position + done)
       Atomics.sub(diskAvailable, 0, BigInt(bytes.length))
     },

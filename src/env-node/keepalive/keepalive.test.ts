@@ -36,7 +36,7 @@ test('a responsive event loop causes no keepalives', async (t) => {
 
 test('keepalives are sent while the event loop is busy', async (t) => {
   const spin = (): void => {
-    for (const endMs = performance.now() + 1_000; performance.now() < endMs; );
+    for (const endMs = performance.now() + 1_000; performance.now() < endMs;);
   }
   assert.match(await receivedDuring(t, 150, spin), /^Hk{3,}$/)
 })

@@ -175,7 +175,7 @@ function skipImmediates(reader: ByteReader, op: number): void {
 }
 
 function skipIntegers(reader: ByteReader, count: number): void {
-  for (let left = count; left > 0; ) if (reader.u8() < 0x80) left -= 1
+  for (let left = count; left > 0;) if (reader.u8() < 0x80) left -= 1
 }
 
 /** Opcode ranges by the number of LEB128 immediates. */

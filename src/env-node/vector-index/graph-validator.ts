@@ -143,7 +143,7 @@ function* validateNodes(
   const buffer = Buffer.allocUnsafe(Math.min(STEP_BYTES, expected.sizeBytes - nodesAt))
   const view = new DataView(buffer.buffer, buffer.byteOffset, buffer.length)
   const claim = createLabelSet(expected)
-  for (let slot = 0, position = nodesAt; slot < levels.length; ) {
+  for (let slot = 0, position = nodesAt; slot < levels.length;) {
     yield
     const { length } = source.read(position, Math.min(buffer.length, expected.sizeBytes - position), buffer)
     let at = 0

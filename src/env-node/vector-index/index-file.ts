@@ -77,7 +77,7 @@ export function sealIndexFile(
     footer.writeUInt32LE(CALIBRATION_METHOD, METHOD_AT)
     const summed = tail.subarray(0, CRC32_AT - FOOTER_BYTES)
     footer.writeUInt32LE(crc32(summed, runSteps(crc32OfFile(descriptor, file, graphBytes))), CRC32_AT)
-    for (let done = 0; done < tail.length; )
+    for (let done = 0; done < tail.length;)
       done += writeSync(descriptor, tail, done, tail.length - done, graphBytes + done)
     fsyncSync(descriptor)
     return graphBytes + tail.length
@@ -199,7 +199,7 @@ function* chunksOf(descriptor: number, file: string, sizeBytes: number): Generat
 }
 
 export function readWhole(descriptor: number, file: string, into: Uint8Array, position: number): void {
-  for (let done = 0; done < into.length; ) {
+  for (let done = 0; done < into.length;) {
     let read: number
     try {
       read = readSync(descriptor, into, done, into.length - done, position + done)

@@ -60,7 +60,7 @@ export function createMigrate(
     await journal.create()
     const run = { transport, db, journal, signal, onProgress }
     const applied: string[] = []
-    for (let awaited: Migration | undefined; ; ) {
+    for (let awaited: Migration | undefined; ;) {
       signal.throwIfAborted()
       const [next = steps.find(({ name }) => name === redo)] = await journal.pending(steps)
       if (next === undefined) return applied

@@ -341,7 +341,7 @@ async function copyRows(copy: Copy): Promise<number> {
     return { rows, next: page.next && { ...page.next, limit: Math.min(page.next.limit, fitting) } }
   }
   let copied = 0
-  for (let page: Page | null = await read(null); page !== null; ) {
+  for (let page: Page | null = await read(null); page !== null;) {
     signal.throwIfAborted()
     const [written, next]: [PromiseSettledResult<void>, PromiseSettledResult<Page | null>] =
       await Promise.allSettled([

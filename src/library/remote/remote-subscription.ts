@@ -35,7 +35,7 @@ export async function subscribeRemotely(
     }
   }
   const keepSubscribed = async (first: Subscribed): Promise<void> => {
-    for (let current = first; ; ) {
+    for (let current = first; ;) {
       const ended = AbortSignal.any([signal, current.closed])
       if (!ended.aborted) await once(ended, 'abort')
       current.connection.close()

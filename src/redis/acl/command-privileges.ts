@@ -49,7 +49,7 @@ function accessOfSet(args: readonly ByteString[]): KeyAccess {
 }
 
 function accessOfBitfield(args: readonly ByteString[]): KeyAccess {
-  for (let at = 2; at < args.length; ) {
+  for (let at = 2; at < args.length;) {
     const operation = lowerCase(args[at] as ByteString)
     if (operation !== 'get' && operation !== 'overflow') return readWrite
     at += operation === 'get' ? 3 : 2

@@ -60,7 +60,7 @@ type HelloOptions = {
 function readOptions(args: readonly ByteString[]): HelloOptions | ErrorReply {
   let credentials: HelloOptions['credentials'] = null
   let name: ByteString | null = null
-  for (let index = 2; index < args.length; ) {
+  for (let index = 2; index < args.length;) {
     const option = args[index] as ByteString
     const [first, second] = [args[index + 1], args[index + 2]]
     const keyword = lowerCase(option)

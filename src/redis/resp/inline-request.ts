@@ -50,7 +50,7 @@ function readWord(line: ByteString, start: number): Word | null {
 /** `start` is the index after the opening quote; the result's `end` is the index after the closing one. */
 function readDoubleQuoted(line: ByteString, start: number): Word | null {
   let text = ''
-  for (let at = start; at < line.length; ) {
+  for (let at = start; at < line.length;) {
     const char = line[at] as string
     if (char === '"') return { text, end: at + 1 }
     const hex = char === '\\' && line[at + 1] === 'x' ? line.slice(at + 2, at + 4) : ''
@@ -71,7 +71,7 @@ function readDoubleQuoted(line: ByteString, start: number): Word | null {
 
 function readSingleQuoted(line: ByteString, start: number): Word | null {
   let text = ''
-  for (let at = start; at < line.length; ) {
+  for (let at = start; at < line.length;) {
     const char = line[at] as string
     if (char === "'") return { text, end: at + 1 }
     if (char === '\\' && line[at + 1] === "'") {

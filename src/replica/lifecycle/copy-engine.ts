@@ -11,7 +11,7 @@ const COPY_PAGE = { limit: 256, bytesMax: 1024 * 1024 }
 export async function copyEngine(from: Engine, to: Engine): Promise<void> {
   const frozen = await from.snapshot()
   try {
-    for (let next = EVERYTHING.from; ; ) {
+    for (let next = EVERYTHING.from; ;) {
       const page = await frozen.range({ from: next, to: EVERYTHING.to, ...COPY_PAGE })
       await to.write(page.flatMap(({ key, value }) => (key === APPLIED_KEY ? [] : [putOrDelete(key, value)])))
       const last = page.at(-1)

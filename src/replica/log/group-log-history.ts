@@ -90,7 +90,7 @@ export class GroupLogHistory {
     const after = Math.max(this.base, this.#purgedTo) as LogIndex
     if (this.#history === undefined || isOnlyMember(raft) || after >= upTo) return false
     const blocks: EntryRun[] = []
-    for (let previous = { term: raft.termAt(after) as Term, index: after }; previous.index < upTo; ) {
+    for (let previous = { term: raft.termAt(after) as Term, index: after }; previous.index < upTo;) {
       const end = Math.min(upTo, previous.index + MESSAGE_ENTRIES_MAX) as LogIndex
       const entries = raft.entriesAfter(previous.index, end, this.#blockBytes)
       blocks.push({ previous, entries })

@@ -104,7 +104,7 @@ async function fetchFirst<Wanted, Found>(
 ): Promise<{ readonly parts: readonly Found[]; readonly bytes: number }> {
   const parts: Found[] = []
   let bytes = 0
-  for (let count = firstReads; parts.length < wanted.length && bytes <= bytesMax; ) {
+  for (let count = firstReads; parts.length < wanted.length && bytes <= bytesMax;) {
     const found = await fetch(wanted.slice(parts.length, parts.length + count))
     count = 2 * found.length
     for (const one of found) {

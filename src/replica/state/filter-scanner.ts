@@ -126,7 +126,7 @@ export class FilterScanner {
     const isCancelled = (): boolean => this.#isStopped || isInstalling() || !memory.filters.isScanning(prefix)
     const to = endOfPrefix(prefix)
     let readBytes = 0
-    for (let span: KeySpan = { from: prefix, to }; !isCancelled(); ) {
+    for (let span: KeySpan = { from: prefix, to }; !isCancelled();) {
       const beginMs = this.#filtering.clock.monotonicMs()
       const page = await this.#readPage(span)
       for (const { key } of page.records) memory.filters.add(key, hashOf(key))

@@ -29,7 +29,7 @@ async function readRange(
   const { limit, bytesMax = Number.POSITIVE_INFINITY } = range
   const records: KeyValue[] = []
   let bytes = 0
-  for (let { from } = range; from < range.to && limit > 0; ) {
+  for (let { from } = range; from < range.to && limit > 0;) {
     const stored = await base.range({ ...range, from })
     const to = isExhausted(range, stored) ? range.to : `${(stored.at(-1) as KeyValue).key}\x00`
     const page = stored.filter(({ key }) => !changes.has(key))

@@ -322,7 +322,7 @@ export class ValueCache {
     const { words, buffer, number, end } = segment
     if (target === segment) segment.end = 0
     const endMax = target === segment ? this.#segmentBytes / 2 : this.#segmentBytes
-    for (let at = 0; at < end; ) {
+    for (let at = 0; at < end;) {
       const head = words[at >>> 2] as number
       const keyEnd = at + HEADER_BYTES + (head & LENGTH_MASK)
       const next = at + recordBytesAt(segment, at)

@@ -96,7 +96,7 @@ export class StreamReader {
   async #nextChunk(): Promise<Buffer> {
     const { clock } = this.#world
     const { retryMs, timeoutMs, signal } = this.#options
-    for (let retryUntilMs: number | null = null; ; ) {
+    for (let retryUntilMs: number | null = null; ;) {
       signal?.throwIfAborted()
       this.#fillWindow()
       const first = this.#requested[0] as Requested

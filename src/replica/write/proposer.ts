@@ -452,7 +452,7 @@ const NOOP_RESPONDER: Responder<unknown> = { reply: () => {}, fail: () => {} }
 
 function markersOf(batch: readonly Pending<unknown, never>[]): readonly ProposalMarker[] {
   let marks: ProposalMarker[] | null = null
-  for (let ordinal = 0; ordinal < batch.length; ) {
+  for (let ordinal = 0; ordinal < batch.length;) {
     const { from, place } = batch[ordinal] as Pending<unknown, never>
     let end = ordinal + 1
     if (from !== null) {

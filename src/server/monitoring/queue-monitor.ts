@@ -166,7 +166,7 @@ export class QueueMonitor {
 
   async #readSchedules(keys: KeySession, { key, db }: Tracked): Promise<ScheduleView[] | null> {
     const views: ScheduleView[] = []
-    for (let cursor = '0'; this.#scheduleBudget > 0; ) {
+    for (let cursor = '0'; this.#scheduleBudget > 0;) {
       const reply = await keys.execute(internalCommand(['holdfast.qlist', key, 'schedules', cursor], db))
       if (isError(reply)) return null
       const [next, page] = reply as unknown as [string, ScheduleReply[]]

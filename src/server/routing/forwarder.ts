@@ -81,7 +81,7 @@ export class Forwarder<Command, Reply> {
     this.#pending = []
     for (const { to, header, operations } of batches) {
       const countMax = header.isWrite ? REQUEST_WRITES_MAX : REQUEST_READS_MAX
-      for (let from = 0; from < operations.length; ) {
+      for (let from = 0; from < operations.length;) {
         const end = batchEnd(operations, from, countMax, REQUEST_BYTES_MAX)
         this.#request(to, header, operations.slice(from, end))
         from = end

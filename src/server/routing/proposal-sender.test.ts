@@ -125,7 +125,7 @@ class Hands {
   }
 
   pass(ms: number): void {
-    for (const endMs = this.clock.monotonic + ms; this.clock.monotonic < endMs; ) {
+    for (const endMs = this.clock.monotonic + ms; this.clock.monotonic < endMs;) {
       this.clock.monotonic += 1
       while (this.clock.runTimer()) this.clock.endTurn()
     }

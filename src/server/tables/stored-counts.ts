@@ -201,7 +201,7 @@ export class StoredCounts {
   /** Ends early if the node stops. */
   async *#pages({ state, shard, end, signal }: Source): AsyncGenerator<readonly StoredBatch[]> {
     const prefix = shardPrefix(shard)
-    for (let from = 1, isMore = true; isMore; ) {
+    for (let from = 1, isMore = true; isMore;) {
       const page = await state.page({ from: prefix + batchKey(from), to: prefix + batchKey(end), ...PAGE })
       signal?.throwIfAborted()
       if (this.#isStopped) return

@@ -117,7 +117,7 @@ for (const [tenant, order] of [
 ] as const)
   test(`each page of tenant '${tenant}' by '${order}' examines only its rows`, () => {
     const ids: unknown[] = []
-    for (let request = query(tenant && `tenant == "${tenant}"`, order, 333); ; ) {
+    for (let request = query(tenant && `tenant == "${tenant}"`, order, 333); ;) {
       const reply = shard.ask({ ...request, explain: true })
       assert(reply.kind === 'rows')
       const { rows, plan } = reply

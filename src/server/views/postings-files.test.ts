@@ -80,7 +80,7 @@ class Process {
   }
 
   step(count = Number.POSITIVE_INFINITY): this {
-    for (let left = count; left > 0 && this.#steps?.next().done === false; ) left -= 1
+    for (let left = count; left > 0 && this.#steps?.next().done === false;) left -= 1
     return this
   }
 

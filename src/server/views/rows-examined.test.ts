@@ -115,7 +115,7 @@ for (const rowCount of [2_000, 20_000])
     ] as const)
       await t.test(`paging through ${filter} is linear`, () => {
         let [found, examined] = [0, 0]
-        for (let after: unknown = ''; after !== undefined; ) {
+        for (let after: unknown = ''; after !== undefined;) {
           const reply = shard.ask({ ...query(`(${filter}) and id > "${after as string}"`), explain: true })
           assert(reply.kind === 'rows' && reply.plan !== undefined)
           found += reply.rows.count

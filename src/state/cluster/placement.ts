@@ -136,7 +136,7 @@ function isAlreadyRequested({ groups, moves }: Catalog, first: number, last: num
   const there = groups.find(({ group }) => group === to)?.slots ?? []
   const coming = moves.filter((move) => move.to === to && !move.isCancelled)
   const ranges = [...there, ...coming.map((move) => [move.first, move.last] as const)]
-  for (let next = first; next <= last; ) {
+  for (let next = first; next <= last;) {
     const range = ranges.find(([begin, end]) => begin <= next && end >= next)
     if (range === undefined) return false
     next = range[1] + 1
@@ -272,7 +272,7 @@ function level(catalog: Catalog, mayGive: (group: GroupRecord) => boolean): Cata
   const changes: { readonly first: number; readonly last: number; readonly to: GroupId }[] = []
   // Take slots from the end, so that a group's remaining range stays contiguous.
   for (const { first, last, group } of stayingRanges(catalog).toReversed()) {
-    for (let end = last; end >= first && sources.has(group) && surplusOf(group) > 0; ) {
+    for (let end = last; end >= first && sources.has(group) && surplusOf(group) > 0;) {
       const to = catalog.groups.find((one) => surplusOf(one.group) < 0)?.group
       assert(to !== undefined, 'a surplus implies a deficit in another group')
       const count = Math.min(end - first + 1, surplusOf(group), -surplusOf(to))

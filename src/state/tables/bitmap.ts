@@ -4,7 +4,7 @@
 
 /** Sets the bits of rows [from, to). */
 export function setBits(bits: Uint8Array, from: number, to: number): void {
-  for (let bit = from; bit < to; ) {
+  for (let bit = from; bit < to;) {
     if ((bit & 7) === 0 && bit + 8 <= to) {
       const whole = to >>> 3
       bits.fill(0xff, bit >>> 3, whole)

@@ -89,7 +89,7 @@ export async function readBlock(
   seed: number,
   fromOffset: number,
 ): Promise<{ readonly run: EntryRun; readonly offset: number }> {
-  for (let offset = fromOffset; ; ) {
+  for (let offset = fromOffset; ;) {
     // A corrupt header can only lead the search astray. The block that is returned has a verified checksum.
     const header = new ByteReader(await file.read(offset, HEADER_BYTES), CRC_BYTES)
     const blockBytes = header.u32()

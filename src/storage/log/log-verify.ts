@@ -59,7 +59,7 @@ export async function verifyUnwritten(
 ): Promise<CorruptLocation | null> {
   const file = await disk.open(path, 'read')
   try {
-    for (let at = writtenTo(); at < sizeBytes; ) {
+    for (let at = writtenTo(); at < sizeBytes;) {
       const bytes = await readOrNull(file, at, Math.min(WINDOW_BYTES, sizeBytes - at))
       if (bytes !== null && bytes.length === 0) break
       const from = Math.max(0, writtenTo() - at)

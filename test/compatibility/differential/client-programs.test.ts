@@ -155,7 +155,7 @@ for (const nodes of [1, 3] as const) {
       const clients = Array.from({ length: WRITERS }, (_, number) => connectIoredis(number))
       let refusals = 0
       const raise = async (client: Redis): Promise<void> => {
-        for (let done = 0; done < INCREMENTS; ) {
+        for (let done = 0; done < INCREMENTS;) {
           await client.watch('counter')
           const before = Number((await client.get('counter')) ?? '0')
           const replies = await client

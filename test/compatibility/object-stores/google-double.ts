@@ -66,7 +66,7 @@ function insert(request: IncomingMessage, body: Buffer, query: URLSearchParams):
 function splitParts(body: Buffer, boundary: string): readonly [Buffer, Buffer] {
   const contents: Buffer[] = []
   const marker = `--${boundary}`
-  for (let at = body.indexOf(marker); ; ) {
+  for (let at = body.indexOf(marker); ;) {
     const next = body.indexOf(`\r\n${marker}`, at + marker.length)
     if (next === -1) break
     contents.push(body.subarray(body.indexOf('\r\n\r\n', at) + 4, next))

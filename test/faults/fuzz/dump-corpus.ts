@@ -55,7 +55,7 @@ export function rdbCompressed(bytes: ByteString, mutate: Mutator = NO_MUTATION):
 function compressLzf(bytes: ByteString): ByteString {
   const lastSeen = new Map<ByteString, number>()
   let output = ''
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const prefix = bytes.slice(at, at + 3)
     const from = lastSeen.get(prefix) ?? Number.NEGATIVE_INFINITY
     lastSeen.set(prefix, at)

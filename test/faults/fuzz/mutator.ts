@@ -62,7 +62,7 @@ export function several<Item>(
 export function randomChunks(random: SimRandom, input: ByteString): ByteString[] {
   const bytesMax = Math.max(random.pick([1, 7, 100, input.length]), Math.ceil(input.length / 200))
   const chunks: ByteString[] = []
-  for (let at = 0; at < input.length; ) {
+  for (let at = 0; at < input.length;) {
     const end = at + random.between(1, bytesMax)
     chunks.push(input.slice(at, end))
     at = end

@@ -161,7 +161,7 @@ try {
   }
   const jobId = await createData(clients[0] as Database)
   const samples: Sample[] = []
-  for (let next = 0; samples.length < SAMPLES; ) {
+  for (let next = 0; samples.length < SAMPLES;) {
     const end = (Number(values.writes) * (samples.length + 1)) / SAMPLES
     const run = async (db: Database): Promise<void> => {
       while (next < end) {

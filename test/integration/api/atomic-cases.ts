@@ -124,7 +124,7 @@ export const ATOMIC_CASES: Cases = {
     await db.tables.create('atomic_races', CHUNKS)
     const key = '{atomic}:version'
     const replace = async (handle: Database): Promise<void> => {
-      for (let ok = false; !ok; ) {
+      for (let ok = false; !ok;) {
         const revision = await handle.keys.revision(key)
         const version = Number(await handle.keys.get(key)) + 1
         ;({ ok } = await handle

@@ -189,7 +189,7 @@ test(
     const objects = (): readonly string[] => globSync(join(store, 'log', '*', '*')).toSorted()
     const hasBackup = (): boolean => globSync(join(store, 'backups', '*')).length > 0
     while (!hasBackup()) await sleep(50)
-    for (const wanted = objects().length + 2; objects().length < wanted; ) await sleep(50)
+    for (const wanted = objects().length + 2; objects().length < wanted;) await sleep(50)
     await sleep(700)
     child.kill('SIGKILL')
     await once(child, 'close')

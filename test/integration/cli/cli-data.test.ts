@@ -210,7 +210,7 @@ async function checkCursors(cli: Cli, { keys }: Database): Promise<void> {
   await Promise.all([keys.command('sadd', 's', ...names), keys.command('rpush', 'l', ...names)])
   const collect = async (limit: number, ...words: string[]): Promise<string[]> => {
     const items: string[] = []
-    for (let cursor: string[] | null = []; cursor !== null; ) {
+    for (let cursor: string[] | null = []; cursor !== null;) {
       const page: { keys?: object[]; value?: object[]; cursor: string | null } = await json(
         cli,
         'keys',

@@ -90,7 +90,7 @@ test('the commands and the browser name a row by its tenant and ID', async (t) =
     ).json() as Promise<RowsView>
   for (const order of [{}, { sort: 'n' }, { sort: 'id', order: 'desc' }]) {
     const ids: string[] = []
-    for (let cursor: string | null = ''; cursor !== null; ) {
+    for (let cursor: string | null = ''; cursor !== null;) {
       const page = await browse('rows', { ...order, ...(cursor && { cursor }) })
       assert.deepEqual(page.columns, ['id', 'tenant', 'text', 'n'])
       ids.push(...page.rows.map(({ id }) => id))

@@ -41,7 +41,7 @@ test('a node prints its endpoints once and writes them to endpoints.json', async
     return [response.status, await response.text()]
   }
   // The node serves a few milliseconds before its groups have elected leaders.
-  for (const endMs = performance.now() + HANG_TIMEOUT_MS; (await ask('readyz'))[0] !== 200; ) {
+  for (const endMs = performance.now() + HANG_TIMEOUT_MS; (await ask('readyz'))[0] !== 200;) {
     assert.ok(performance.now() < endMs, 'the node did not become ready')
     await setTimeout(10)
   }

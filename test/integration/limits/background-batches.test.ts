@@ -16,7 +16,7 @@ const COUNT = 8
 /** Runs `step` until it reports that no work remains. Returns the number of large records after each call. */
 function drain({ host }: KvClient, step: () => boolean): number[] {
   const counts: number[] = []
-  for (let hasMore = true; hasMore; ) {
+  for (let hasMore = true; hasMore;) {
     hasMore = step()
     counts.push(host.records().filter(({ value }) => value.length >= VALUE.length).length)
   }

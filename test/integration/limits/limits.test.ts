@@ -96,7 +96,7 @@ async function loadServers(node: LimitedNode): Promise<void> {
     ['milvus', PREFACE],
     ['eraft', PREFACE],
   ] as const) {
-    for (let received = ''; received === ''; ) {
+    for (let received = ''; received === '';) {
       const socket = node.socket(port)
       received = await readUntilClosed(
         socket.once('data', () => socket.destroy()),

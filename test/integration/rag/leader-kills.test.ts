@@ -66,7 +66,7 @@ test('the rows and jobs of every document stay consistent through five leader ki
   })
   const running = Promise.all([writing, ...bases.map(work)])
   const progress = async (): Promise<void> => {
-    for (const end = texts.size + VERSIONS_PER_KILL; texts.size < end; )
+    for (const end = texts.size + VERSIONS_PER_KILL; texts.size < end;)
       await Promise.race([running, sleep(10)])
   }
   const killLeaders = async (): Promise<void> => {

@@ -157,7 +157,7 @@ class Model {
         [...calls, call].map(({ sql }) => sql),
         'rollback',
       ) === 'uniqueViolation'
-    for (let left = random.between(1, callsMax); left > 0; ) {
+    for (let left = random.between(1, callsMax); left > 0;) {
       const table = random.pick(TABLES)
       const variants = random.chance(0.55) ? statements.put(table) : [statements.change(table)]
       const whole = variants.at(-1) as Call
@@ -404,7 +404,7 @@ class Model {
     }
     const direction = random.pick(['asc', 'desc'] as const)
     const paged: Row[] = []
-    for (let after: string | null | undefined; after !== null; ) {
+    for (let after: string | null | undefined; after !== null;) {
       const page = await handle.page({
         where: { tenant },
         orderBy: { 'lower(email)': direction },

@@ -161,7 +161,7 @@ async function readControlState(store: StateStore): Promise<ControlState | null>
 }
 
 async function readRecord(store: StateStore, key: ByteString): Promise<ByteString | null> {
-  for (let fetched: Fetched | null = null; ; ) {
+  for (let fetched: Fetched | null = null; ;) {
     const known = store.get(key)
     if (known !== undefined) return known
     // Use the fetched value directly, because the cache may not have kept it.

@@ -319,7 +319,7 @@ export class Archive {
 export async function listArchivedClusters(store: ObjectStore): Promise<readonly string[]> {
   if (store.listFolders !== undefined) return store.listFolders(ARCHIVES)
   const ids: string[] = []
-  for (let [next] = await store.list(ARCHIVES, { limit: 1 }); next !== undefined; ) {
+  for (let [next] = await store.list(ARCHIVES, { limit: 1 }); next !== undefined;) {
     const [, id = '', sequence] = next.name.split('/')
     if (sequence !== undefined) ids.push(id)
     // Skip to the next cluster: "z" sorts after every sequence number.

@@ -202,7 +202,7 @@ function isBetween(first: ByteString, middle: ByteString, last: ByteString): boo
 async function* recordsOf(changed: ChangedKeys, { read }: LocalState): AsyncGenerator<readonly RunRecord[]> {
   for await (const keys of changed.sorted()) {
     if (keys.length === 0) yield []
-    for (let at = 0; at < keys.length; ) {
+    for (let at = 0; at < keys.length;) {
       const wanted = keys.slice(at, at + READ_KEYS)
       const values = await read(wanted)
       yield values.map((value, offset) => ({ key: wanted[offset] as ByteString, value }))

@@ -47,7 +47,7 @@ export type FreezeRequest = {
  */
 export async function freezeGroups(request: FreezeRequest): Promise<FrozenGroups> {
   const endMs = request.clock.monotonicMs() + MOVES_TIMEOUT_MS
-  for (let retries = 0; ; ) {
+  for (let retries = 0; ;) {
     const frozen = await freezeOnce(request, retries)
     if (frozen !== null) {
       if (frozen.isConsistent || !request.cuts.mayRetry(retries)) return frozen

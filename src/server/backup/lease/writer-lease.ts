@@ -81,7 +81,7 @@ export class WriterLease {
     const beganMs = clock.monotonicMs()
     let seen = { version: null as string | null, sinceMs: beganMs }
     let previous: WriterRecord | null = null
-    for (let failures = 0; ; ) {
+    for (let failures = 0; ;) {
       try {
         const started = now(clock)
         const { record, version } = await readWriter(store)

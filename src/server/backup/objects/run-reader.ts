@@ -119,7 +119,7 @@ async function seek(
   key: ByteString,
 ): Promise<number> {
   let low = 0
-  for (let high = chunks.length - 1; low < high; ) {
+  for (let high = chunks.length - 1; low < high;) {
     const middle = Math.ceil((low + high) / 2)
     const plain = await readChunk(store, codec, run.id, chunks[middle] as ChunkName)
     if (new ByteReader(plain).byteString() < key) low = middle

@@ -59,7 +59,7 @@ export async function spansFor(
 ): Promise<readonly ClockSpan[]> {
   const spans: ClockSpan[] = []
   let next: StoredHeader | null = null
-  for (let last = bounds.last; last >= bounds.first; ) {
+  for (let last = bounds.last; last >= bounds.first;) {
     const end = await archive.findLast({ ...bounds, last }, () => true)
     if (end === null) break
     const first = Math.max(bounds.first, end.clockJump ?? 0)

@@ -161,7 +161,7 @@ async function planByPositions(
     .toSorted((left, right) => rank(left) - rank(right))
     .reverse()
   // A chain after the watermark may have ended in a crash before its first backup.
-  for (let last = bounds.last; last >= sequence; ) {
+  for (let last = bounds.last; last >= sequence;) {
     const head = await archive.header(last)
     last = head.chain.sequence - 1
     if (head.restorePoint < sequence) continue

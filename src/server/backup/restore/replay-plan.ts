@@ -109,7 +109,7 @@ async function findStart(
   atMs: number,
 ): Promise<ReplayStart | null> {
   // If a chain has no backup yet, fall back to the end of the previous chain, which is then the latest restorable state.
-  for (let last = span.last; last >= span.first; ) {
+  for (let last = span.last; last >= span.first;) {
     const header = await lastObjectAt(archive, { first: span.first, last }, atMs)
     if (header === null) return null
     last = header.chain.sequence - 1

@@ -33,7 +33,7 @@ export async function listPeriods(
   const bounds = await archive.bounds()
   if (bounds === null) return []
   const periods: Period[] = []
-  for (let last = bounds.last; last >= bounds.first; ) {
+  for (let last = bounds.last; last >= bounds.first;) {
     const end = await archive.findLast({ ...bounds, last }, () => true)
     if (end === null) break
     const hole = damaged.findLast((sequence) => sequence <= end.sequence) ?? 0

@@ -164,7 +164,7 @@ class ExportAttempt {
   async #exportShard(shard: ByteString): Promise<ShardManifest> {
     const cut = await this.#readPinned(shard, SnapshotStep.cut, [], parsePinnedHead)
     const segments: Segment[] = []
-    for (let from = EMPTY_HEAD.next; from < cut.next; ) {
+    for (let from = EMPTY_HEAD.next; from < cut.next;) {
       const runId = segmentRunId(this.#snapshot.epoch, this.#shards.length, segments.length)
       const segment = await this.#retry(() => this.#exportSegment(shard, cut, from, runId))
       segments.push(segment)
@@ -185,7 +185,7 @@ class ExportAttempt {
     })
     try {
       let to = from
-      for (let bytes = 0; to < cut.next && bytes < options.segmentBytes; ) {
+      for (let bytes = 0; to < cut.next && bytes < options.segmentBytes;) {
         const records = await this.#readPinned(
           shard,
           SnapshotStep.export,

@@ -38,7 +38,7 @@ test('concurrent moves hold one large record at a time, and an interrupted copy 
       return 'ok'
     }
     const sender = new RecordSender(ask, (copyPage) => latches.run(['target'], copyPage), move, 1)
-    for (let rest: readonly KeyRange[] = RANGES; rest.length > 0; )
+    for (let rest: readonly KeyRange[] = RANGES; rest.length > 0;)
       rest = await sender.sendRanges({ page } as FrozenState, rest, () => move === 1)
     await sender.settle()
     assert.deepEqual([keys, end], ['abcdef', 'z'])

@@ -78,7 +78,7 @@ export class RecordSender {
 
   /** Sends the current records of `keys`. The target deletes those that no longer exist. */
   async sendKeys(state: FrozenState, keys: readonly ByteString[]): Promise<void> {
-    for (let at = 0; at < keys.length; ) {
+    for (let at = 0; at < keys.length;) {
       await this.#untilCapacity()
       const found = await state.values(keys.slice(at, at + this.#pageRecords), {
         firstReads: this.#pageRecords,

@@ -260,7 +260,7 @@ export class SlotMover {
     const { clock } = this.#world
     let dueMs = Number.NEGATIVE_INFINITY
     const shouldStop = (): boolean => changed.bytes > CHANGED_KEY_BYTES_MAX && clock.monotonicMs() >= dueMs
-    for (let rest = ranges; ; ) {
+    for (let rest = ranges; ;) {
       rest = await this.#sendRanges(sender, rest, shouldStop)
       if (rest.length === 0) return
       const startMs = clock.monotonicMs()

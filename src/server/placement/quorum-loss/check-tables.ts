@@ -187,7 +187,7 @@ export class TableCheck {
       completeUntilMs: toWallMs(appliedMs, { clockOffsetMs }) - SKEW_MS,
       hasUnapplied: unapplied?.has(shardId(name)) ?? true,
       async *summarize(from, to) {
-        for (let at: number | null = from; at !== null; ) {
+        for (let at: number | null = from; at !== null;) {
           const page = await summarize(name, at, to)
           yield page
           at = page.resumeAt

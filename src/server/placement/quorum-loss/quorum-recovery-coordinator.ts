@@ -371,7 +371,7 @@ export class RecoveryCoordinator {
     const node = this.#node
     return await withBackups(node, this.#backupUrl(request.fromBackup) as string, async (source) => {
       const failed = new Set<string>()
-      for (let plan = backup; ; ) {
+      for (let plan = backup; ;) {
         const { name } = plan.manifest
         try {
           const report = await loadLostGroup(node, source, group, plan, ({ phase, done, total }) => {

@@ -94,7 +94,7 @@ export class FieldExpiry {
     const collection = collectionWithId(await catalog.read(), id)
     if (collection === null || expiryFieldOf(collection)?.id !== field.id) return
     if ((collection.stagingId ?? collection.temporary) !== undefined) return
-    for (let isMore = true; isMore; ) {
+    for (let isMore = true; isMore;) {
       const keys = await this.#expiredKeys(feed, field, nowMs, EXPIRY_BATCH_ROWS)
       isMore = keys.count > 0 && (await this.#delete(collection, feed.shard, keys)) === EXPIRY_BATCH_ROWS
     }

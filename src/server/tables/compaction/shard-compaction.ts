@@ -190,7 +190,7 @@ async function* runsOf(
 ): AsyncGenerator<readonly SequencedRecord[] | null> {
   let run: SequencedRecord[] = []
   let bytes = 0
-  for (let from = first, isMore = true; isMore; ) {
+  for (let from = first, isMore = true; isMore;) {
     const range = { from: prefix + batchKey(from), to: prefix + batchKey(horizon), ...PAGE }
     const page = await readPage(range)
     if (page === null) return yield null

@@ -56,7 +56,7 @@ export async function* readPages(
   let taken: Promise<unknown> = Promise.resolve()
   // The engine fills one buffer while the view reads the other.
   const buffers: PageBuffer[] = []
-  for (let isMore = true, next = 1, limit = PAGE_BATCHES_MIN, readBytes = 0; isMore; ) {
+  for (let isMore = true, next = 1, limit = PAGE_BATCHES_MIN, readBytes = 0; isMore;) {
     while (readBytes >= UNBUFFERED_BYTES && buffers.length < 2) buffers.push(new PageBuffer(PAGE_BYTES_MAX))
     const [buffer] = buffers.reverse()
     buffer?.clear()

@@ -77,7 +77,7 @@ export class OutboxRelay {
 
   /** Reads the stored messages after the sequence `after`, up to `last`. */
   async *pages(lane: Lane, after: number, last: number): AsyncGenerator<readonly Delivery[]> {
-    for (let previous = after; previous < last; ) {
+    for (let previous = after; previous < last;) {
       const step = { kind: 'list', lane, after: previous, limit: PAGE_MESSAGES } as const
       const page: Delivery[] = []
       for (const [queueSlot, sequence, text] of await this.#ask<Listed>(lane.bucket, step, false)) {

@@ -88,7 +88,7 @@ export class CommitQueues implements FrameSink {
     if (group === 'several') return { kind: 'split' }
     const isDeduplicated =
       Boolean(frame.keys === null ? frame.shards[0]?.receipts.length : frame.keys.tag) || !writes(frame)
-    for (let tried: ReplicaId | null = null; group !== null && isDeduplicated; ) {
+    for (let tried: ReplicaId | null = null; group !== null && isDeduplicated;) {
       const leader = this.#remoteLeaderOf(group)
       if (leader === null || leader === tried) break
       tried = leader

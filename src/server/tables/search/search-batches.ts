@@ -36,7 +36,7 @@ export async function searchInBatches(
   if (size >= queryCount) return (await run(0, queryCount)).hits
   const parts: Hits[] = []
   let [hitCount, bytes] = [0, 0]
-  for (let done = 0; done < queryCount; ) {
+  for (let done = 0; done < queryCount;) {
     const count = Math.min(size, queryCount - done)
     const { hits, examined } = await run(done, count)
     parts.push(hits)

@@ -104,7 +104,7 @@ async function* keysOf(
 ): AsyncGenerator<ByteString> {
   const state = await group.store.freeze()
   try {
-    for (let { from } = range; ; ) {
+    for (let { from } = range; ;) {
       const { records, isLast } = await state.page({ from, to: range.to, ...PAGE })
       for (const { key, value } of records) if (matches(value)) yield key
       if (isLast) return

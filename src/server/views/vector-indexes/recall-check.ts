@@ -72,7 +72,7 @@ export class RecallCheck {
   }
 
   step(): void {
-    for (let work = 0; work < STEP_SEARCHES && !this.isDone; ) {
+    for (let work = 0; work < STEP_SEARCHES && !this.isDone;) {
       const factor = this.#factors[0] as number
       const row = this.#pending.pop() as number
       work += factor

@@ -171,7 +171,7 @@ function decompress(bytes: ByteString, length: number): ByteString | null {
   if (length > bytes.length * LZF_RATIO_MAX) return null
   const output = Buffer.alloc(length)
   let written = 0
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const control = bytes.charCodeAt(at++)
     if (control < 32) {
       const end = at + control + 1

@@ -57,7 +57,7 @@ export function matchesEverything(pattern: ByteString): boolean {
  */
 export function slotOfPattern(pattern: ByteString): Slot | null {
   let prefix = ''
-  for (let at = 0; at < pattern.length; ) {
+  for (let at = 0; at < pattern.length;) {
     const first = pattern.charCodeAt(at)
     if (first === STAR || first === QUESTION || first === OPENING)
       return /^[^{]*\{[^}]+\}/.test(prefix) ? slotOf(prefix) : null

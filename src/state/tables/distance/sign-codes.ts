@@ -149,7 +149,7 @@ export class DistanceBounds {
   cutoffs(): number[] {
     const sample: number[] = []
     for (const { minima } of this.#runs)
-      for (let group = 0; group < minima.length; ) {
+      for (let group = 0; group < minima.length;) {
         const isAllowed = (minima[group] as number) <= FLOAT_MAX
         if (isAllowed) sample.push(minima[group] as number)
         group += isAllowed ? SAMPLE_GROUPS : 1

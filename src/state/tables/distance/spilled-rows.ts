@@ -69,7 +69,7 @@ export class SpilledRows {
     const capacity = into.length / stride
     const end = Math.min(rows.length, from + picks.length)
     let next = from
-    for (let used = 0; used < capacity && next < end && (rows[next] as number) < this.#count; ) {
+    for (let used = 0; used < capacity && next < end && (rows[next] as number) < this.#count;) {
       // One read covers a run of ascending rows that lie close together.
       const first = rows[next] as number
       let last = first

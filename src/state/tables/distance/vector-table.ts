@@ -179,7 +179,7 @@ export class VectorTable {
 
   gather(rows: Uint32Array): Uint8Array {
     const values = new Uint8Array(rows.length * this.#width)
-    for (let done = 0; done < rows.length; ) {
+    for (let done = 0; done < rows.length;) {
       const { block, count } = this.#pick(rows, done)
       const { bytes, picks } = block.region
       for (let index = 0; index < count; index++, done++) {
@@ -330,7 +330,7 @@ export class VectorTable {
 
   #scoreRows(metric: Metric, inverse: number, rows: Uint32Array): Float32Array {
     const all = pooledArray(Float32Array, rows.length)
-    for (let done = 0; done < rows.length; ) {
+    for (let done = 0; done < rows.length;) {
       const { block, count } = this.#pick(rows, done)
       const { kernel, picks, scores } = block.region
       // Recompute the inverse norms, which are not stored in the file. The results are bit-identical to the originals.

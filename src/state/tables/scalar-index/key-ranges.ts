@@ -180,7 +180,7 @@ function valueRange(type: KeyType): KeyRange {
 
 export function intersectRanges(left: readonly KeyRange[], right: readonly KeyRange[]): KeyRange[] {
   const both: KeyRange[] = []
-  for (let leftAt = 0, rightAt = 0; leftAt < left.length && rightAt < right.length; ) {
+  for (let leftAt = 0, rightAt = 0; leftAt < left.length && rightAt < right.length;) {
     const [one, other] = [left[leftAt] as KeyRange, right[rightAt] as KeyRange]
     const low = one.low > other.low ? one.low : other.low
     const high = one.high < other.high ? one.high : other.high

@@ -349,7 +349,7 @@ export class InvertedIndex implements Corpus {
   *#hashRemaining(oldest: Visibility): Task<Uint32Array> {
     const hashed = new Uint32Array(oldest.count - this.#analyzedCount)
     let count = 0
-    for (let from = this.#analyzedCount; from < oldest.count; ) {
+    for (let from = this.#analyzedCount; from < oldest.count;) {
       const endMax = Math.min(oldest.count, from + STEP_DOCUMENTS)
       const { rows, end } = this.#batch(oldest, from, endMax, STEP_HASHED_BYTES)
       const column = this.#gather(new Uint32Array(rows))

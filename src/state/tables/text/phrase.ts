@@ -17,7 +17,7 @@ export function containsPhrase(
   const cursors = new Uint32Array(phrase.length)
   const taken = new Map<string, number>()
   // Match each token to its first unused occurrence with a shift of at least `lowest`. `lowest` never decreases.
-  for (let lowest = -phrase.reduce((last, { position }) => Math.max(last, position), 0); ; ) {
+  for (let lowest = -phrase.reduce((last, { position }) => Math.max(last, position), 0); ;) {
     let highest = lowest
     taken.clear()
     for (const [at, { term, position }] of phrase.entries()) {

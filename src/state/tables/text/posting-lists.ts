@@ -149,7 +149,7 @@ export function postingsAmong({ rows, weights }: Postings, wanted: Uint32Array):
   const kept = new Uint32Array(Math.min(rows.length, wanted.length))
   const keptWeights = new Float32Array(kept.length)
   let count = 0
-  for (let at = 0, next = 0; at < rows.length && next < wanted.length; ) {
+  for (let at = 0, next = 0; at < rows.length && next < wanted.length;) {
     const [row, other] = [rows[at] as number, wanted[next] as number]
     if (row < other) at = lowerBound(rows, other, at + 1, Math.min(rows.length, at + other - row))
     else if (other < row)

@@ -91,7 +91,7 @@ export function decodePostings(
   function* documents(): Generator<Uint32Array> {
     unposted = new Uint32Array(documentCount)
     let tokens = 0
-    for (let count = 0; count < documentCount; ) {
+    for (let count = 0; count < documentCount;) {
       const block = nextBlock()
       const added = block.remaining / (4 * DOCUMENT_WORDS)
       check(Number.isInteger(added) && count + added <= documentCount, 'an invalid block of documents')

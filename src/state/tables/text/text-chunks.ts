@@ -5,7 +5,7 @@ const CHUNK_CHARS = 1_024
 const CHUNK_END = /[\n 。！？；，、]/
 
 export function forEachChunk(text: string, visit: (chunk: string, start: number) => void): void {
-  for (let start = 0; start < text.length; ) {
+  for (let start = 0; start < text.length;) {
     const end = chunkEnd(text, start)
     visit(text.slice(start, end), start)
     start = end
@@ -18,7 +18,7 @@ export function forEachChunk(text: string, visit: (chunk: string, start: number)
  */
 export function* piecesOf(text: string, charsMin: number): Generator<string> {
   let start = 0
-  for (let end = 0; text.length - start > charsMin && end < text.length; ) {
+  for (let end = 0; text.length - start > charsMin && end < text.length;) {
     end = chunkEnd(text, end)
     if (end - start < charsMin || !' \n'.includes(text.charAt(end - 1))) continue
     yield text.slice(start, end)

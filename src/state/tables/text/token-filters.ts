@@ -135,7 +135,7 @@ function decompounder(options: Options, build: Build): TokenFilter {
     throw new AnalyzerError(`a word in word_list exceeds ${COMPOUND_PART_CHARS_MAX} characters`)
   return (token) => {
     const parts: string[] = []
-    for (let start = 0; start < token.length; ) {
+    for (let start = 0; start < token.length;) {
       let end = Math.min(token.length, start + longest)
       while (end > start && !words.has(token.slice(start, end))) end--
       if (end === start) return [token]

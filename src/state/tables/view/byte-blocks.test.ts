@@ -7,7 +7,7 @@ test('a range keeps its bytes while it grows at both ends and is freed from the 
   const random = createSimRandom(3)
   const all = new Uint8Array(2_000_000).map((_, at) => at % 251)
   const blocks = new ByteBlocks()
-  for (let [start, end] = [0, 0]; end < all.length; ) {
+  for (let [start, end] = [0, 0]; end < all.length;) {
     const appended = all.subarray(end, end + random.below(random.pick([600, 150_000])))
     blocks.write(appended, end)
     end += appended.length

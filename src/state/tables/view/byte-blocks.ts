@@ -8,7 +8,7 @@ export class ByteBlocks {
   readonly #blocks = new Map<number, Uint8Array>()
 
   write(bytes: Uint8Array, position: number): void {
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const number = Math.floor((position + done) / BLOCK_BYTES)
       const start = (position + done) % BLOCK_BYTES
       const part = bytes.subarray(done, done + BLOCK_BYTES - start)
@@ -22,7 +22,7 @@ export class ByteBlocks {
 
   /** Fills `into` with bytes that have been written and not freed. */
   read(into: Uint8Array, position: number): void {
-    for (let done = 0; done < into.length; ) {
+    for (let done = 0; done < into.length;) {
       const block = this.#blocks.get(Math.floor((position + done) / BLOCK_BYTES)) as Uint8Array
       const start = (position + done) % BLOCK_BYTES
       const length = Math.min(into.length - done, BLOCK_BYTES - start)

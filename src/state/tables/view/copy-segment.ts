@@ -28,7 +28,7 @@ export function* copySegment(
 
   /** Does not yield after the last batch, so that the copy can overtake the writes. */
   function* copyRows(rows: Uint32Array): Task<void> {
-    for (let from = 0; from < rows.length; ) {
+    for (let from = 0; from < rows.length;) {
       if (from > 0) yield
       const [part = rows] = original.batchesOf(ids, rows.subarray(from, from + stepRowsMax))
       const first = copy.count

@@ -46,7 +46,7 @@ export class IndexCursor {
   /** Up to `count` further entries, or more if the index does not order them. They include dead rows. */
   take(count: number): Batch {
     const spans: IndexSpan[] = []
-    for (let missing = count, work = 0; missing > 0 && work < SPLIT_SPANS_MAX; ) {
+    for (let missing = count, work = 0; missing > 0 && work < SPLIT_SPANS_MAX;) {
       const group = this.#groups.pop()
       if (group === undefined) break
       const size = entryCountOf(group.spans)

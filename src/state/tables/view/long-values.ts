@@ -103,7 +103,7 @@ export class LongValues {
 
   /** Copies the long value of each of `rows` that has one to its position in the given column. */
   read(rows: Uint32Array, { offsets, values }: Pick<TextColumn, 'offsets' | 'values'>): void {
-    for (let at = 0; at < rows.length; ) {
+    for (let at = 0; at < rows.length;) {
       const first = at++
       const row = rows[first] as number
       if (this.bytesAt(row) === 0) continue

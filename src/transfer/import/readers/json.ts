@@ -159,7 +159,7 @@ async function* readObjects(
 function findObjectEnd(text: string, start: number): number {
   const marks = /["{}]/g
   marks.lastIndex = start
-  for (let depth = 0; marks.test(text); ) {
+  for (let depth = 0; marks.test(text);) {
     const at = marks.lastIndex - 1
     if (text[at] === '"') {
       marks.lastIndex = findStringEnd(text, at) + 1

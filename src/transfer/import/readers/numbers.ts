@@ -108,7 +108,7 @@ function scanList(text: string, start: number, digitsMax: number): { count: numb
     return null
   if (bytes[end - start - 1] !== 0x5d) return null
   let at = 0
-  for (let count = 0; count < DIMENSION_MAX; ) {
+  for (let count = 0; count < DIMENSION_MAX;) {
     let code = bytes[++at] as number
     while (code === 0x20) code = bytes[++at] as number
     const first = at

@@ -259,7 +259,7 @@ function floatLists(
     filled += part.length
   }
   const lists: ArrayLike<number>[] = []
-  for (let start = 0; start < floats.length; ) {
+  for (let start = 0; start < floats.length;) {
     const next = repetitionLevels.indexOf(0, start + 1)
     const end = next < 0 ? floats.length : next
     lists.push(floats.subarray(start, end))

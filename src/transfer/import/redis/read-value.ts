@@ -119,7 +119,7 @@ async function* readStream(reading: Reading): AsyncIterable<Page> {
     ],
     facts: [],
   }
-  for (let start: ByteString | null = '-'; start !== null; ) {
+  for (let start: ByteString | null = '-'; start !== null;) {
     const entries: [ByteString, ByteString[]][] = await server.call(
       'XRANGE',
       key,
@@ -155,7 +155,7 @@ async function* readGroup(reading: Reading, info: Fields): AsyncIterable<Page> {
     facts: [[group, lastId, names.toSorted()]],
   }
   type Pending = [id: ByteString, consumer: ByteString, idleMs: ByteString, deliveries: ByteString]
-  for (let start: ByteString | null = '-'; start !== null; ) {
+  for (let start: ByteString | null = '-'; start !== null;) {
     const page: Pending[] = await server.call('XPENDING', key, group, start, '+', String(pageItems))
     const found = await Promise.all(page.map(([id]) => server.call<RespValue[]>('XRANGE', key, id, id)))
     const pending = page.filter((_, at) => found[at]?.length === 1)

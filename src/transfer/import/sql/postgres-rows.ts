@@ -80,7 +80,7 @@ function decodeValue(
     case DataType.array:
     case DataType.floatVector: {
       const items: Scalar[] = []
-      for (let at = start + ARRAY_HEADER_BYTES; at < end; ) {
+      for (let at = start + ARRAY_HEADER_BYTES; at < end;) {
         const next = at + 4 + view.getUint32(at)
         items.push(decodeValue(view, at + 4, next, field, field.elementType ?? DataType.float))
         at = next

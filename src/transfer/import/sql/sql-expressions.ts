@@ -124,7 +124,7 @@ const INDEX_KEY = new RegExp(
 /** Parses a conjunction of equalities and null tests. Null for any other predicate. */
 export function parseTests(predicate: string): SqlTest[] | null {
   const tests: SqlTest[] = []
-  for (TEST.lastIndex = 0; TEST.lastIndex < predicate.length; ) {
+  for (TEST.lastIndex = 0; TEST.lastIndex < predicate.length;) {
     const [term, not, name = '', is = '', literal] = TEST.exec(predicate) ?? []
     // NOT is recognized only directly before a boolean column, so it cannot apply to several terms.
     if (

@@ -104,7 +104,7 @@ export class NodeDiskFaults {
   async fill(): Promise<void> {
     assert(this.#isSmall, 'only a small disk can be filled')
     const file = await open(join(this.#home, 'filler'), 'a')
-    for (let bytes = FILLER_BYTES; bytes >= 1; ) {
+    for (let bytes = FILLER_BYTES; bytes >= 1;) {
       try {
         const { bytesWritten } = await file.write(Buffer.alloc(bytes))
         if (bytesWritten < bytes) bytes = Math.floor(bytes / 2)

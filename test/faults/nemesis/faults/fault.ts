@@ -40,5 +40,5 @@ export async function onOneNode(
 }
 
 export async function repeat(durationMs: number, action: () => Promise<unknown>): Promise<void> {
-  for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) await action()
+  for (const endMs = performance.now() + durationMs; performance.now() < endMs;) await action()
 }

@@ -51,7 +51,7 @@ export function readUnsynced(journal: Buffer): Unsynced {
   const syncedTo = new Map<bigint, number>()
   let records = 0
   let syncs = 0
-  for (let at = 0; at + HEADER_BYTES <= journal.length; ) {
+  for (let at = 0; at + HEADER_BYTES <= journal.length;) {
     const type = journal.readUInt32LE(at + 4)
     assert.equal(journal.readUInt32LE(at), MAGIC, `the journal is corrupt at offset ${at}`)
     const inode = journal.readBigUInt64LE(at + 8)

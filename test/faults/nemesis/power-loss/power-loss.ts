@@ -163,7 +163,7 @@ function clear(descriptor: number, from: number, to: number, isKept: (sector: nu
 }
 
 function forEachSector(from: number, to: number, run: (from: number, to: number) => void): void {
-  for (let at = from; at < to; ) {
+  for (let at = from; at < to;) {
     const end = Math.min(to, (Math.floor(at / SECTOR_BYTES) + 1) * SECTOR_BYTES)
     run(at, end)
     at = end

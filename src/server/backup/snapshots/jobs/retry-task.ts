@@ -37,7 +37,7 @@ export async function retryTask<Result>(
   { clock, signal, onRetry }: RetryContext,
   task: () => Promise<Result>,
 ): Promise<Result> {
-  for (let retries = 0; ; ) {
+  for (let retries = 0; ;) {
     signal.throwIfAborted()
     try {
       return await task()

@@ -21,7 +21,7 @@ async function begin(seed: number) {
   const startWorker = async (node: SimNode): Promise<void> => {
     const { send } = await connectScenarioClient(scenario, node)
     const work = async (): Promise<void> => {
-      for (let reply: PlainReply = []; Array.isArray(reply); ) {
+      for (let reply: PlainReply = []; Array.isArray(reply);) {
         reply = await send(`BLPOP ${QUEUE} 0`)
         received.push(Array.isArray(reply) ? (reply[1] as PlainReply) : reply)
       }

@@ -53,7 +53,7 @@ export class PopGate {
   }
 
   async #drain(): Promise<void> {
-    for (let next = 0; next < this.#held.length; ) {
+    for (let next = 0; next < this.#held.length;) {
       const { contentions } = this.#held[next] as Held
       // Release consecutive pops of the same keys together, after a single check.
       let end = next + 1

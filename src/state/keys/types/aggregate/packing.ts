@@ -51,7 +51,7 @@ export function itemAt(bytes: ByteString, at: number): ByteString {
 /** The offset of `key` in a sequence of pairs, or -1. */
 export function findPair(bytes: ByteString, key: ByteString): number {
   const prefixBytes = key.length < LONG ? 1 : LONG_PREFIX_BYTES
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const valueAt = skipPacked(bytes, at)
     if (valueAt - at === prefixBytes + key.length && bytes.startsWith(key, at + prefixBytes)) return at
     at = skipPacked(bytes, valueAt)

@@ -54,7 +54,7 @@ export function childForKey(branch: TreeNode, key: ByteString): number {
 function search(node: TreeNode, from: number, skip: number, key: ByteString, least: 0 | 1): number {
   let low = from
   let nearProbes = node.lastFound < 0 ? 0 : 2
-  for (let high = node.length; low < high; ) {
+  for (let high = node.length; low < high;) {
     const probe = nearProbes-- > 0 ? Math.max(low, Math.min(high - 1, node.lastFound)) : (low + high) >>> 1
     if (node.compare(probe, skip, key) < least) low = probe + 1
     else high = probe

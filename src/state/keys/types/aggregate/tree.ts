@@ -74,7 +74,7 @@ export class Tree {
   atAll(ranks: readonly number[]): ByteString[] {
     for (const rank of ranks) {
       let node: TreeNode | undefined = this.#root
-      for (let rest = rank; node !== undefined && node.height > 0; ) {
+      for (let rest = rank; node !== undefined && node.height > 0;) {
         const [index, within] = childForRank(node, rest)
         node = this.#pages.peek(node.pageOf(index))
         rest = within
@@ -140,7 +140,7 @@ export class Tree {
     isReverse: boolean,
     visit: (item: ByteString, rank: number) => boolean,
   ): void {
-    for (let done = 0; done < to - from; ) {
+    for (let done = 0; done < to - from;) {
       checkSearchLength(done)
       const size = Math.min(Math.max(FIRST_SEARCH_ELEMENTS, done), to - from - done)
       const first = isReverse ? to - done - size : from + done

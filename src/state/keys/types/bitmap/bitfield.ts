@@ -59,7 +59,7 @@ export function bitfield(transaction: KvTransaction, args: readonly ByteString[]
 function parseOperations(args: readonly ByteString[]): readonly Operation[] | ErrorReply {
   const operations: Operation[] = []
   let overflow = 'wrap'
-  for (let at = 2; at < args.length; ) {
+  for (let at = 2; at < args.length;) {
     const name = (args[at] as ByteString).toLowerCase()
     const end = at + 1 + (OPERANDS.get(name) ?? args.length)
     if (end > args.length) return SYNTAX_ERROR

@@ -49,7 +49,7 @@ function countInWord(word: number): number {
 /** The first offset from `first` to `last` that holds `bit`, or -1. */
 export function findBit(value: ByteString, bit: number, first: number, last: number): number {
   const skipped = bit === 1 ? 0 : 0xff
-  for (let offset = first; offset <= last; ) {
+  for (let offset = first; offset <= last;) {
     if (value.charCodeAt(offset >>> 3) === skipped) offset += 8 - (offset & 7)
     else if (bitAt(value, offset) === bit) return offset
     else offset += 1

@@ -79,7 +79,7 @@ function parseOptions(args: readonly ByteString[], mayStore: boolean): Options {
 export function alphabeticSort(args: readonly ByteString[]): readonly ByteString[] | null {
   const rewritten = [...args.slice(0, 2), 'alpha']
   let isUnsorted = false
-  for (let at = 2; at < args.length; ) {
+  for (let at = 2; at < args.length;) {
     const option = (args[at] as ByteString).toLowerCase()
     const end = at + (option === 'limit' ? 3 : ['by', 'get', 'store'].includes(option) ? 2 : 1)
     if (option === 'by' && end <= args.length) isUnsorted ||= args[at + 1]?.includes('*') === false

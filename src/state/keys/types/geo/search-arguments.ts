@@ -54,7 +54,7 @@ export function parseSearch(args: Args, set: SortedSet): Search {
     search.center = parsePosition(args, 2)
     parseCircle(search, args, 4)
   }
-  for (let at = optionsAt(name); at < args.length; )
+  for (let at = optionsAt(name); at < args.length;)
     at += parseOption(search, args, at) ?? parseAreaOption(search, args, at, set) ?? fail(SYNTAX_ERROR)
   check(search, name)
   return search

@@ -95,7 +95,7 @@ export function encodeRegisters(registers: Uint8Array, mayBeSparse: boolean): By
 
 function encodeSparse(registers: Uint8Array): ByteString | null {
   const opcodes: number[] = []
-  for (let index = 0; index < REGISTER_COUNT; ) {
+  for (let index = 0; index < REGISTER_COUNT;) {
     const rank = registers[index] as number
     const limit = rank === 0 ? REGISTER_COUNT : Math.min(REGISTER_COUNT, index + VALUE_RUN_MAX)
     const start = index

@@ -66,7 +66,7 @@ export function xpending(transaction: KvTransaction, args: Args): Reply | undefi
   }
   const { from, to } = idRange(tree, start, end)
   // Batches double, because IDLE can skip any number of entries.
-  for (let at = from; at < to && rows.length < count; ) {
+  for (let at = from; at < to && rows.length < count;) {
     const next = Math.min(to, at + Math.max(count, at - from))
     if (next - from > SCANNED_AT_ONCE_MAX && transaction.walks !== 'none') {
       const rest = idRange(group.pending, idOf(tree.at(at)), end)

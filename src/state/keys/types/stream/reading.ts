@@ -204,7 +204,7 @@ function* readGroupInParts(args: Args): Parts {
     let id = request.ids[at] as ByteString
     const isHistory = !isNewEntriesId(id)
     // Read at least one entry from every stream, so that no stream starves and no consumer's pending history appears empty.
-    for (let most = bytes < DELIVERED_BYTES_MAX ? FIRST_PART_ENTRIES : 1; ; ) {
+    for (let most = bytes < DELIVERED_BYTES_MAX ? FIRST_PART_ENTRIES : 1; ;) {
       const part = {
         ...request,
         keys: [key],

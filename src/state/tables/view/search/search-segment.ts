@@ -256,7 +256,7 @@ function searchIndex(
 ): PrefixHits | null {
   const { field, metric, limit } = request
   const { number, allowed, compareRows } = searched
-  for (let size = firstSize(searched, request), cost = 0; ; ) {
+  for (let size = firstSize(searched, request), cost = 0; ;) {
     const count = Math.ceil(size)
     cost += proposer.costOf(count, field.dimension)
     if (!isWithinBudget(searched, request, proposer, cost)) return null
