@@ -6,7 +6,7 @@ import { CONTROL_GROUP } from '../../../base/ids.ts'
 import { type Entry, EntryKind } from '../../../base/log-entry.ts'
 import { decodePayload, payloadTimeMs } from '../../../replica/log/entry-payload.ts'
 import { isAccessCommand } from '../../../state/auth/access-machine.ts'
-import type { KvCommand, ShardCommand } from '../../../state/keys/command.ts'
+import type { KvCommand, ShardStep as Step } from '../../../state/keys/command.ts'
 import { decodeCommand } from '../../../state/keys/command-codec.ts'
 import { withoutSlots } from '../../../state/keys/slots/out-of-scope.ts'
 import { type ControlCommand, createControlMachine } from '../../../state/machines/control-machine.ts'
@@ -18,10 +18,13 @@ import type { GroupLog } from '../format/archive-body.ts'
 const CONTROL_MACHINE = createControlMachine()
 /**
  * Byte patterns of destructive commands. Searching for them avoids decoding nearly all entries. Command names are logged in
- * lower case, and a truncation is a shard write of zero rows, whose arguments have a length prefix.
+ * lower case. A truncation is a shard write of zero rows, whose arguments have a length prefix, or a guarded write that ignores
+ * reservations, as few others do.
  */
 const FLUSHES = ['flushall', 'flushdb'].map((text) => Buffer.from(text))
-const TRUNCATION = Buffer.from(`${ShardStep.write}\u00010`)
+const TRUNCATIONS = [`${ShardStep.write}\u00010`, '"ignoresReservation":true'].map((text) =>
+  Buffer.from(text),
+)
 /** One scan for this prefix rules out both flushes. */
 const FLUSH_PREFIX = Buffer.from('flush')
 /** The commands that change membership, or how replicas are placed and copied. A restore replaces the members. */
@@ -53,8 +56,8 @@ export function findDestructive({ group, entries }: GroupLog): readonly Destruct
     if (group === CONTROL_GROUP) add(entry, controlCommands(entry).flatMap(describeDrop))
     else
       for (const command of markedCommands(entry)) {
-        if (command.kind === 'shard') add(entry, describeTruncation(command), command.shard)
-        else add(entry, flushesOf(command))
+        for (const step of shardStepsOf(command)) add(entry, describeTruncation(step), step.shard)
+        add(entry, flushesOf(command))
       }
   }
   return found
@@ -95,21 +98,28 @@ function markedCommands({ kind, payload }: Entry): readonly KvCommand[] {
   if (kind !== EntryKind.command) return []
   const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length)
   const mayFlush = bytes.includes(FLUSH_PREFIX) && FLUSHES.some((name) => bytes.includes(name))
-  if (!mayFlush && !bytes.includes(TRUNCATION)) return []
+  if (!mayFlush && !TRUNCATIONS.some((pattern) => bytes.includes(pattern))) return []
   const decoded = decodePayload<KvCommand>({ decode: decodeCommand }, payload)
   return decoded.kind === 'commands' ? decoded.commands : []
+}
+
+function shardStepsOf(command: KvCommand): readonly Step[] {
+  if (command.kind === 'shard') return [command]
+  return command.kind === 'transaction' ? (command.atomic?.shards ?? []) : []
 }
 
 /**
  * Describes a truncation by collection ID, because the entry holds no names. Dropping a partition also appears as a
  * truncation of that partition.
  */
-function describeTruncation({ shard, args: [step, , ...batches] }: ShardCommand): readonly string[] {
+function describeTruncation({ shard, args: [step, , ...rest] }: Step): readonly string[] {
+  if (step !== ShardStep.write && step !== ShardStep.guardedWrite) return []
+  const batches = step === ShardStep.guardedWrite ? rest.slice(1) : rest
   const truncating = (partition: number): ByteString =>
     encodeRecordBatch({ kind: 'droppedPartition', partition })
   const [first] = batches
   // The first byte of a record batch is its kind.
-  if (step !== ShardStep.write || first?.[0] !== truncating(0)[0]) return []
+  if (first?.[0] !== truncating(0)[0]) return []
   const { collection } = parseShardId(shard)
   // The default partition cannot be dropped, so truncating it means truncating the whole collection. Its ID is the collection ID
   // plus one, unless the collection was restored.
