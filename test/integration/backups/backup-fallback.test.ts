@@ -36,7 +36,8 @@ async function prepare(
   const directory = await temporaryDirectory(t)
   const [data, store] = [join(directory, 'data'), join(directory, 'store')]
   await mkdir(store)
-  const flags = ['--node-id', 'solo', '--backup-to', store, '--restore-on-corruption']
+  // A node whose data has users starts only with a password, or with the last flag.
+  const flags = ['--node-id', 'solo', '--backup-to', store, '--restore-on-corruption', '--allow-no-password']
   return { data, store, start: () => startNodeProcess(t, data, flags) }
 }
 

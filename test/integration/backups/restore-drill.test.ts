@@ -161,7 +161,7 @@ test('a drill exits with 1 on each kind of damage', OPTIONS, async (t) => {
     [/expected \d+ with 0{64}/, () => writeFile(path, encodeManifest({ ...manifest, groups }, null))],
     [/the manifest is unreadable/, () => writeFile(path, 'garbage')],
     [/log\/\S+ in \S+ is corrupt/, () => writeFile(archived.at(-1) as string, 'garbage')],
-    [/there is no backup/, () => rm(join(store, 'backups'), { recursive: true })],
+    [/but no backup to replay it on/, () => rm(join(store, 'backups'), { recursive: true })],
   ]
   for (const [reported, damage] of DAMAGE) {
     await damage()
