@@ -56,6 +56,8 @@ async function start(running: AsyncDisposableStack, { name, checkout }: Build): 
   const add = { n: increment(1) }
   const failingCommit = (): Promise<void> =>
     assert.rejects(db.atomic().updateRows(busy, [1], add).command('INCR', 'text').commit(), /not an integer/)
+  // In release 0.11, `update` also takes a condition.
+  const updateMany = (busy.updateMany ?? busy.update).bind(busy)
   const bystanders: Loop[] = []
   for (const table of BYSTANDERS) {
     const own = running.use(await connect(url)).tables.get(table, TABLE)
@@ -66,7 +68,7 @@ async function start(running: AsyncDisposableStack, { name, checkout }: Build): 
   const burdens: Store['burdens'] = {
     'Failing commits': (extent) => runCallers(FAILING_CALLERS, extent, failingCommit),
     [`Updates of ${rowCount} rows`]: (extent) =>
-      runCallers(1, extent, () => busy.updateMany({ where: { id: { gt: 0 } } }, add)),
+      runCallers(1, extent, () => updateMany({ where: { id: { gt: 0 } } }, add)),
     // This one is last, because it enlarges the table.
     [`Inserts of ${BATCH_ROWS} rows`]: (extent) => runCallers(2, extent, insertBatch),
   }
