@@ -76,6 +76,8 @@ export class RowUpdateClient extends CollectionWorkload {
     if ((await this.#upsert(itemsRequest(name, partition, this.#row(key), 'replace', INITIAL))) !== 'done')
       return
     await this.admin.insist('ReleaseCollection', ofCollection(name))
+    // Without a quorum, the release, the delete and its resend would each wait for their refusal, and outlast the run.
+    if (this.isStopping) return
     const named = this.random.pick(PARTITION_NAMES)
     const request = { ...deleteWhereRequest(name, `id in [${key}]`), partition_name: named }
     const { kind } = await milvus.callWithId(nodes, String(++this.#serial), 'Delete', request, () => null)
