@@ -19,6 +19,8 @@ type Body = (rows: TransactionCollection<Collection>, tx: Transaction) => Promis
 type Scenario = ConnectScenario & {
   readonly db: Database
   readonly hasViews: boolean
+  /** The requests that the gateway has offered to its views. */
+  readonly executions: { resetCalls(): void; callCount(): number }
   /** The table through another handle. */
   readonly outside: Collection
   readonly run: (body: Body) => Promise<unknown>
@@ -47,7 +49,9 @@ function scenario(
       runConnected(
         { seed: title, nodes: 1, node: { heartbeatMs: 200, electionTimeoutMs: 1_000 } },
         async (connected) => {
-          if (!hasViews) t.mock.method(ShardReader.prototype, 'run', async () => null)
+          // A test must not mock this method again. The test runner would restore the second mock last, which reinstalls this one.
+          const executions = t.mock.method(ShardReader.prototype, 'run').mock
+          if (!hasViews) executions.mockImplementation(async () => null)
           const calls = t.mock.method(RemoteTransport.prototype, 'call').mock
           const db = await connectHandle(connected, t)
           const outside = (await connected.connect()).tables.get('rows')
@@ -84,7 +88,7 @@ function scenario(
           const values = async (): Promise<unknown[]> =>
             (await outside.query({ limit: 100 })).map((row) => row['n'])
           sent()
-          await script({ ...connected, db, outside, run, frame, sent, values, hasViews }, t)
+          await script({ ...connected, db, outside, run, frame, sent, values, hasViews, executions }, t)
         },
       ))
 }
@@ -100,8 +104,8 @@ function addTo(id: number): Body {
 
 scenario(
   'writes with a known result need no round trip, and the commit is one program',
-  async ({ run, sent, values, hasViews }, t) => {
-    const executions = t.mock.method(ShardReader.prototype, 'run')
+  async ({ run, sent, values, hasViews, executions }, t) => {
+    executions.resetCalls()
     const reads = t.mock.method(ShardReader.prototype, 'askAt')
     const results = await run(async (rows) => {
       await rows.query({ where: { n: 0 } })
@@ -117,7 +121,7 @@ scenario(
     )
     // Views that decline are offered the preview twice: forwarded, and then as a program.
     // On the gateway, the commit repeats the query, and the four writes share one read.
-    assert.deepEqual([executions.mock.callCount(), reads.mock.callCount()], hasViews ? [2, 0] : [3, 3])
+    assert.deepEqual([executions.callCount(), reads.mock.callCount()], hasViews ? [2, 0] : [3, 3])
     assert.deepEqual([await run((rows) => rows.insert([{ id: 5, n: 5 }])), sent()], [[5], ['frame of 1']])
     assert.deepEqual(await values(), [10, 20, 30, 5])
   },
