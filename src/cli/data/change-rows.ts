@@ -130,5 +130,8 @@ function parseValue(type: string, text: string): unknown {
       toBase64Value(text, () => {}),
       'base64',
     )
-  return type === 'Timestamptz' ? toIsoDate(text) : parseExactJson(text)
+  if (type !== 'Timestamptz') return parseExactJson(text)
+  const iso = toIsoDate(text)
+  // As in an import, a day without a time is midnight UTC. The node refuses any other time that lacks an offset.
+  return !text.includes(':') && iso.endsWith('T00:00') ? `${iso}Z` : iso
 }
