@@ -279,8 +279,9 @@ async function checkSites(port: number): Promise<void> {
     { 'sec-fetch-site': 'cross-site' },
     { 'sec-fetch-site': 'same-site' },
   ])
-    assert.equal(await statusOf(port, path, headers), 403, JSON.stringify(headers))
-  for (const open of ['/status', '/metrics', '/readyz', '/dashboard/', '/dashboard/state'])
+    for (const guarded of [path, '/dashboard/state'])
+      assert.equal(await statusOf(port, guarded, headers), 403, JSON.stringify(headers))
+  for (const open of ['/status', '/metrics', '/readyz', '/dashboard/'])
     assert.equal(
       await statusOf(port, open, { host: 'holdfast.example', origin: 'http://other.example' }),
       200,

@@ -116,7 +116,7 @@ test('rows are imported into a closed data directory and exported with a filter'
   const { run, at } = await setUp(t)
   const rows = Array.from({ length: 400 }, (_, id) => `${id},word ${id}\n`).join('')
   await writeFile(at('in.csv'), `id,text\n${rows}7,again\n`)
-  const words = ['import', at('in.csv'), '--table', 'notes']
+  const words = ['import', at('in.csv'), '--table', 'notes', '--replace']
   assert.match(await run([...words, '--dry-run']), /text_bm25: .*would write 401 rows to a new table/s)
   assert.match(await run(words, 1), /does not exist\n.*--offline/)
   assert.equal(existsSync(at('data')), false)

@@ -92,7 +92,8 @@ test('rows are changed only after their count is confirmed', async (t) => {
   assert.equal((await cli('delete users --filter=id>1', confirm)).out, 'deleted 3 rows\n')
   const update =
     'update users 1 --set code=007= --set level=2 --set seen=2024/01/31 --set photo=\\xff --null tags --yes --json'
-  assert.equal((await cli(update)).out, '{"rows":1}\n')
+  const updated = await cli(update)
+  assert.equal(updated.out, '{"rows":1}\n', updated.err)
   assert.deepEqual(await users.query({ limit: 9 }), [
     { id: 1, code: '007=', level: 2, seen: new Date('2024-01-31'), photo: Uint8Array.of(255), tags: null },
   ])
