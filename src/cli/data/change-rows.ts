@@ -18,7 +18,7 @@ import { sendAlone } from '../../library/commits/frame-sender.ts'
 import { COMPOSITE_KEY_NAME } from '../../state/tables/sharding.ts'
 import { parseExactJson } from '../../state/tables/values/exact-json.ts'
 import { INTEGER_TEXT } from '../../state/tables/values/scalar-values.ts'
-import { parseTimestamp } from '../../state/tables/values/timestamps.ts'
+import { lacksOffset, parseTimestamp } from '../../state/tables/values/timestamps.ts'
 import { toBase64Value, toIsoDate } from '../../transfer/import/files/declared-text.ts'
 import type { View, ViewFlags } from './view.ts'
 
@@ -133,5 +133,5 @@ function parseValue(type: string, text: string): unknown {
   if (type !== 'Timestamptz') return parseExactJson(text)
   const iso = toIsoDate(text)
   // As in an import, a day without a time is midnight UTC. The node refuses any other time that lacks an offset.
-  return !text.includes(':') && iso.endsWith('T00:00') ? `${iso}Z` : iso
+  return !text.includes(':') && lacksOffset(iso) ? `${iso}Z` : iso
 }
