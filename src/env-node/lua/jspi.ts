@@ -2,18 +2,12 @@
 
 type Wasm<Result> = (...values: number[]) => Result
 type Api = {
-  readonly Suspending: new (imported: Wasm<unknown>) => object
+  /** Creates an import that suspends its caller until its result has resolved. */
+  readonly Suspending: new (
+    imported: Wasm<unknown>,
+  ) => object
+  /** Runs an export on a stack of its own, which can be suspended. */
   readonly promising: <Result>(exported: Wasm<Result>) => Wasm<Promise<Result>>
 }
 
-const jspi = WebAssembly as unknown as Api
-
-/** An import that suspends its caller until its result has resolved. */
-export function suspending(imported: Wasm<unknown>): object {
-  return new jspi.Suspending(imported)
-}
-
-/** Runs an export on a stack of its own, which can be suspended. */
-export function promising<Result>(exported: Wasm<Result>): Wasm<Promise<Result>> {
-  return jspi.promising(exported)
-}
+export const jspi: Api = WebAssembly as unknown as Api

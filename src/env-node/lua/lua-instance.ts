@@ -14,7 +14,7 @@ import { Buffer } from 'node:buffer'
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import type { ByteString } from '../../base/bytes.ts'
-import { promising, suspending } from './jspi.ts'
+import { jspi } from './jspi.ts'
 import { readArguments, readWire, type WireValue, wireBytes, writeArguments, writeWire } from './lua-wire.ts'
 import { andThen, type MaybePromise } from './maybe-promise.ts'
 import { FUEL_PER_TICK, meterWasm, TICK } from './meter-wasm.ts'
@@ -114,7 +114,7 @@ export class LuaInstance {
     const module = luaModule()
     const functions: Record<string, object> = this.#imports(host)
     for (const [name, waiting] of Object.entries(this.#waitingImports(host)))
-      functions[name] = isSuspendable ? suspending(waiting) : waiting
+      functions[name] = isSuspendable ? new jspi.Suspending(waiting) : waiting
     for (const { name } of WebAssembly.Module.imports(module))
       functions[name] ??= () => assert.fail(`the Lua interpreter called ${name}`)
     const instance = new WebAssembly.Instance(module, { env: functions, wasi_snapshot_preview1: functions })
@@ -177,7 +177,7 @@ export class LuaInstance {
   }
 
   #entry<Result>(exported: (...values: number[]) => Result): Entry<Result> {
-    return this.#isSuspendable ? promising(exported) : exported
+    return this.#isSuspendable ? jspi.promising(exported) : exported
   }
 
   #imports(host: InstanceHost): Record<string, Import> {
