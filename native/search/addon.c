@@ -133,13 +133,25 @@ static Value call_search(Env env, void *call) {
   batch.labels = next_array(&arguments, UINT32_ARRAY, &label_count);
   batch.distances = next_array(&arguments, FLOAT32_ARRAY, &distance_count);
   uint32_t threads = next_size(&arguments, UINT32_MAX);
-  if (arguments.next < arguments.count) batch.among = next_array(&arguments, UINT32_ARRAY, &batch.among_count);
   if (!arguments.is_valid || batch.graph->file.start == NULL || query_bytes != batch.query_count * batch.graph->vector_bytes) return NULL;
   batch.wanted = label_count / batch.query_count;
   if (batch.wanted == 0 || distance_count != label_count) return NULL;
   install_bus_handler();
   search_batch(&batch, threads);
   return number_value(env, is_unreadable(&batch.graph->file) ? UNREADABLE : OK);
+}
+
+static Value call_compare(Env env, void *call) {
+  Arguments arguments = arguments_of(env, call);
+  Graph *graph = next_graph(&arguments);
+  size_t query_bytes, count, distance_count;
+  const uint8_t *query = next_array(&arguments, UINT8_ARRAY, &query_bytes);
+  const uint32_t *labels = next_array(&arguments, UINT32_ARRAY, &count);
+  float *distances = next_array(&arguments, FLOAT32_ARRAY, &distance_count);
+  if (!arguments.is_valid || graph->file.start == NULL || query_bytes != graph->vector_bytes || distance_count != count) return NULL;
+  install_bus_handler();
+  Status status = compare_labels(graph, query, labels, count, distances);
+  return number_value(env, is_unreadable(&graph->file) ? UNREADABLE : status);
 }
 
 static Value call_estimate(Env env, void *call) {
@@ -178,8 +190,10 @@ static Value call_score(Env env, void *call) {
   scan.metric = next_size(&arguments, SCORE_COSINE);
   /* Only the kind 0 has 32-bit floats. */
   next_size(&arguments, 0);
-  size_t rows = next_size(&arguments, end), stride = next_size(&arguments, end);
-  size_t inverses = next_size(&arguments, end), picks = next_size(&arguments, end);
+  scan.rows = next_size(&arguments, end);
+  scan.stride = next_size(&arguments, end);
+  scan.inverses = next_size(&arguments, end);
+  size_t picks = next_size(&arguments, end);
   scan.count = next_size(&arguments, UINT32_MAX);
   size_t query = next_size(&arguments, end);
   scan.row_bytes = next_size(&arguments, end);
@@ -187,12 +201,12 @@ static Value call_score(Env env, void *call) {
   /* Floats need no scratch area for widening. */
   next_number(&arguments);
   size_t scores = next_size(&arguments, end);
-  bool is_inside = picks + scan.count * sizeof(uint32_t) <= end && scores + scan.count * sizeof(float) <= end && query + stride <= end;
-  if (!arguments.is_valid || !is_inside || stride != scan.row_bytes || stride == 0 || stride % 16 != 0) return NULL;
-  size_t row_count = (end - rows) / stride, inverse_count = (end - inverses) / sizeof(float);
-  scan.row_count = row_count < inverse_count ? row_count : inverse_count;
-  scan.rows = memory + rows;
-  scan.inverses = memory + inverses;
+  size_t pick_bytes = (scan.stride == 0 ? 2 : 1) * sizeof(uint32_t);
+  bool is_inside = picks + scan.count * pick_bytes <= end && scores + scan.count * sizeof(float) <= end && query + scan.row_bytes <= end;
+  bool has_places = scan.stride == 0 ? picks != 0 : scan.stride == scan.row_bytes;
+  if (!arguments.is_valid || !is_inside || !has_places || scan.row_bytes == 0 || scan.row_bytes % 16 != 0) return NULL;
+  scan.memory = memory;
+  scan.memory_bytes = end;
   scan.picks = picks == 0 ? NULL : memory + picks;
   scan.query = memory + query;
   scan.scores = memory + scores;
@@ -208,6 +222,7 @@ __attribute__((visibility("default"))) Value napi_register_module_v1(Env env, Va
   export_function(env, exports, "open", call_open);
   export_function(env, exports, "close", call_close);
   export_function(env, exports, "search", call_search);
+  export_function(env, exports, "compare", call_compare);
   if (!has_avx2_or_neon()) return exports;
   export_function(env, exports, "estimate", call_estimate);
   export_function(env, exports, "score", call_score);

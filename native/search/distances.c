@@ -177,28 +177,40 @@ SPECIALISED float exact_sum(bool is_l2, const uint8_t *query, const uint8_t *row
   return (total[0] + total[1]) + (total[2] + total[3]);
 }
 
-/* The number of the row that the scan scores at this position, or that of its last row if the position is past the end. */
-static inline size_t row_at(const ExactScan *scan, size_t position) {
-  uint32_t row = position < scan->count ? position : scan->count - 1;
-  if (scan->picks != NULL) memcpy(&row, scan->picks + sizeof row * row, sizeof row);
-  return row;
+/* The addresses of a row and of its inverse norm. */
+typedef struct {
+  size_t row, inverse;
+} Place;
+
+/* The row that the scan scores at this position, or its last row if the position is past the end. */
+static inline Place place_at(const ExactScan *scan, size_t position) {
+  if (position >= scan->count) position = scan->count - 1;
+  if (scan->stride == 0) {
+    uint32_t addresses[2];
+    memcpy(addresses, scan->picks + sizeof addresses * position, sizeof addresses);
+    return (Place){addresses[0], addresses[1]};
+  }
+  uint32_t row = position;
+  if (scan->picks != NULL) memcpy(&row, scan->picks + sizeof row * position, sizeof row);
+  return (Place){scan->rows + row * scan->stride, scan->inverses + row * sizeof(float)};
 }
 
 bool score_rows(ExactScan scan) {
   size_t bytes = scan.row_bytes, lead = 1 + SCAN_PREFETCH_BYTES / (bytes + CACHE_LINE_BYTES), started = 0;
   for (size_t at = 0; at < scan.count; at++) {
-    /* A prefetch cannot fault, so only the scored row needs a check of its number. */
+    /* A prefetch cannot fault, so only the scored row needs a check of its addresses. */
     for (; started < scan.count && started <= at + lead + SCAN_TLB_ROWS; started++) {
-      __builtin_prefetch(scan.rows + row_at(&scan, started) * bytes);
-      if (scan.metric == SCORE_COSINE) __builtin_prefetch(scan.inverses + row_at(&scan, started) * sizeof(float));
+      Place later = place_at(&scan, started);
+      __builtin_prefetch(scan.memory + later.row);
+      if (scan.metric == SCORE_COSINE) __builtin_prefetch(scan.memory + later.inverse);
     }
-    size_t number = row_at(&scan, at);
-    if (number >= scan.row_count) return false;
-    const uint8_t *row = scan.rows + number * bytes, *ahead = scan.rows + row_at(&scan, at + lead) * bytes;
+    Place place = place_at(&scan, at);
+    if (place.row + bytes > scan.memory_bytes || place.inverse + sizeof(float) > scan.memory_bytes) return false;
+    const uint8_t *row = scan.memory + place.row, *ahead = scan.memory + place_at(&scan, at + lead).row;
     float score = scan.metric == SCORE_L2 ? exact_sum(true, scan.query, row, ahead, bytes) : exact_sum(false, scan.query, row, ahead, bytes);
     if (scan.metric == SCORE_COSINE) {
       float inverse;
-      memcpy(&inverse, scan.inverses + number * sizeof inverse, sizeof inverse);
+      memcpy(&inverse, scan.memory + place.inverse, sizeof inverse);
       if (inverse > 0x1p+110f || (inverse < 0x1p-126f && inverse > 0)) return false;
       score = score * scan.query_inverse * inverse;
       /* These comparisons keep a NaN. */

@@ -17,7 +17,7 @@ enum { MATRIX_HEADER_BYTES = 8, INDEX_HEADER_BYTES = 64, GRAPH_HEADER_BYTES = 40
 _Static_assert(INDEX_HEADER_BYTES >= OVERREAD_BYTES, "the last vector needs readable bytes after it");
 /* Limits that keep sizes from overflowing. They exceed those of an index. */
 enum { COUNT_MAX = 1 << 30, VECTOR_BYTES_MAX = 1 << 20, LINKS_MAX = 1 << 16 };
-enum { THREADS_MAX = 16, SCAN_BATCH_SLOTS = 1024 };
+enum { THREADS_MAX = 16 };
 /* Vectors are prefetched about this far ahead of the one that is being compared. */
 enum { PREFETCH_BYTES = 1536 };
 #define NO_SLOT UINT32_MAX
@@ -129,6 +129,9 @@ static void prefetch(const uint8_t *from, size_t bytes) {
   for (size_t at = 0; at < bytes; at += CACHE_LINE_BYTES) __builtin_prefetch(from + at);
 }
 
+/* How many vectors ahead a series of comparisons prefetches. */
+static size_t lead_of(const Graph *graph) { return 1 + PREFETCH_BYTES / (graph->vector_bytes + CACHE_LINE_BYTES); }
+
 /* Returns the position of the new candidate. */
 static size_t insert(Search *search, Candidate candidate, size_t wanted) {
   Candidate *pool = search->pool;
@@ -146,7 +149,7 @@ static size_t insert(Search *search, Candidate candidate, size_t wanted) {
 static size_t offer(Search *search, size_t count, size_t wanted) {
   const Graph *graph = search->graph;
   const uint32_t *picked = search->picked;
-  size_t lowest = SIZE_MAX, lead = 1 + PREFETCH_BYTES / (graph->vector_bytes + CACHE_LINE_BYTES);
+  size_t lowest = SIZE_MAX, lead = lead_of(graph);
   for (size_t at = 0; at < count && at < lead; at++) prefetch(vector_of(graph, picked[at]), graph->vector_bytes);
   for (size_t at = 0; at < count; at++) {
     const uint8_t *ahead = vector_of(graph, picked[at + lead < count ? at + lead : at]);
@@ -213,27 +216,13 @@ static void walk(Search *search, size_t wanted) {
   }
 }
 
-/* Picks the slots of the leading labels, and returns their number. */
-static size_t pick_labels(Search *search, const uint32_t *labels, size_t count) {
-  const Graph *graph = search->graph;
-  if (count > SCAN_BATCH_SLOTS) count = SCAN_BATCH_SLOTS;
-  for (size_t at = 0; at < count; at++) {
-    if (graph->slots == NULL || labels[at] >= graph->count) return fail(search);
-    search->picked[at] = graph->slots[labels[at]];
-  }
-  return count;
-}
-
 static void answer(Search *search, const Batch *batch, size_t query) {
   const Graph *graph = batch->graph;
   size_t wanted = batch->wanted;
   memcpy(search->query, batch->queries + query * graph->vector_bytes, graph->vector_bytes);
   search->size = 0;
   search->has_failed = false;
-  if (batch->among == NULL) walk(search, wanted);
-  else
-    for (size_t from = 0; from < batch->among_count; from += SCAN_BATCH_SLOTS)
-      offer(search, pick_labels(search, batch->among + from, batch->among_count - from), wanted);
+  walk(search, wanted);
   if (search->has_failed) return;
   size_t count = batch->counts[query] = search->size < wanted ? search->size : wanted;
   for (size_t at = 0; at < count; at++) {
@@ -251,7 +240,7 @@ static void *work(void *shared) {
       .graph = graph,
       .query = calloc(graph->vector_bytes + OVERREAD_BYTES, 1),
       .pool = malloc(sizeof(Candidate) * 2 * batch->wanted),
-      .picked = malloc(sizeof(uint32_t) * (batch->among == NULL ? graph->base_links + 1 : SCAN_BATCH_SLOTS)),
+      .picked = malloc(sizeof(uint32_t) * (graph->base_links + 1)),
       .visited = malloc(visited_bytes),
       .visited_bytes = visited_bytes,
   };
@@ -272,4 +261,25 @@ void search_batch(Batch *batch, uint32_t threads) {
   while (started + 1 < threads && started < THREADS_MAX && pthread_create(&helpers[started], NULL, work, batch) == 0) started++;
   work(batch);
   while (started > 0) pthread_join(helpers[--started], NULL);
+}
+
+Status compare_labels(const Graph *graph, const uint8_t *query, const uint32_t *labels, size_t count, float *distances) {
+  if (graph->slots == NULL) return UNSUPPORTED;
+  /* Each place of `distances` first holds a slot. In a loop of their own, the cache misses of these lookups overlap. */
+  uint32_t *slots = (uint32_t *)distances;
+  for (size_t at = 0; at < count; at++) {
+    if (labels[at] >= graph->count) return UNSUPPORTED;
+    slots[at] = graph->slots[labels[at]];
+  }
+  uint8_t *padded = calloc(graph->vector_bytes + OVERREAD_BYTES, 1);
+  if (padded == NULL) return NO_MEMORY;
+  memcpy(padded, query, graph->vector_bytes);
+  size_t lead = lead_of(graph);
+  for (size_t at = 0; at < count && at < lead; at++) prefetch(vector_of(graph, slots[at]), graph->vector_bytes);
+  for (size_t at = 0; at < count; at++) {
+    const uint8_t *ahead = vector_of(graph, slots[at + lead < count ? at + lead : at]);
+    distances[at] = graph->distance(padded, vector_of(graph, slots[at]), ahead, graph->vector_bytes);
+  }
+  free(padded);
+  return OK;
 }

@@ -37,11 +37,11 @@ typedef enum { SCORE_L2, SCORE_IP, SCORE_COSINE } ScoreMetric;
 typedef struct {
   ScoreMetric metric;
   /* `picks` is null for a scan of consecutive rows. */
-  const uint8_t *rows, *inverses, *picks, *query;
+  const uint8_t *memory, *picks, *query;
   uint8_t *scores;
-  size_t count, row_bytes;
-  /* The number of rows that lie inside the memory, together with their inverse norms. */
-  size_t row_count;
+  size_t memory_bytes, count, row_bytes;
+  /* The first two are addresses in the memory. With a `stride` of 0, the picks have the addresses instead. */
+  size_t rows, inverses, stride;
   float query_inverse;
 } ExactScan;
 
@@ -91,9 +91,6 @@ typedef struct {
   const Graph *graph;
   const uint8_t *queries;
   size_t query_count, wanted;
-  /* The labels to scan, or null to walk the graph. */
-  const uint32_t *among;
-  size_t among_count;
   /* For each query: the number of results, and `wanted` places for their labels and ascending distances. */
   uint32_t *counts, *labels;
   float *distances;
@@ -101,5 +98,8 @@ typedef struct {
   size_t claimed;
 } Batch;
 
-/* Returns when all threads have ended. A query gets no results if it meets an invalid link or label, or memory runs out. */
+/* Returns when all threads have ended. A query gets no results if it meets an invalid link, or memory runs out. */
 void search_batch(Batch *batch, uint32_t threads);
+
+/* Writes the query's distance to the vector of each label. Returns `UNSUPPORTED` if a label has no known slot. */
+Status compare_labels(const Graph *graph, const uint8_t *query, const uint32_t *labels, size_t count, float *distances);

@@ -90,11 +90,12 @@ export const SELF_RECALL_MIN = 0.99
 /** Best first, by the approximate scores. */
 export type Candidates = { readonly rows: Uint32Array; readonly scores: Float32Array }
 
-/**
- * No omitted label has a better exact score than `boundary`, which is null if none was omitted. A clipped vector seems nearer than it
- * is, so the labels include the nearest only if enough of their exact scores reach the boundary.
- */
-export type Shortlist = { readonly labels: Uint32Array; readonly boundary: number | null }
+/** The squared distances between the 8-bit code of a query and those of some labels. */
+export type CodeDistances = {
+  readonly distances: Float32Array
+  /** A label at a larger distance than this has a worse exact score than `score`. That is certain, not only likely. */
+  readonly distanceMaxFor: (score: number) => number
+}
 
 export const NO_CANDIDATES: Candidates = { rows: new Uint32Array(0), scores: new Float32Array(0) }
 
@@ -105,7 +106,7 @@ export type SearchKernel = 'avx2' | 'neon' | 'portable'
 export type OnUnreadable = (error: Error) => void
 
 export interface NearestIndexes {
-  /** Native kernels search the indexes, which lowers the cost of a lookup and enables `searchAmong`. */
+  /** Native kernels search the indexes, which lowers the cost of a lookup and enables `compareCodes`. */
   readonly isNative?: boolean
   /**
    * The file is durable when this returns, and absent if it throws. `batches` of a few thousand vectors keep
@@ -156,10 +157,10 @@ export interface NearestIndex {
     threads: number,
   ): Candidates[]
   /**
-   * Scans the 8-bit codes of `labels` without the graph, for the `limit` nearest. Returns null if the index cannot scan, or its codes
-   * cannot tell the nearest from many others. An IP index never scans, because clipping can hide its best matches.
+   * Compares the query with the 8-bit code of each label, without the graph. Returns null if the index cannot do that. An IP index
+   * never can, because a clipped code gives no bound on an inner product.
    */
-  searchAmong?(query: Float32Array, limit: number, labels: Uint32Array): Shortlist | null
+  compareCodes?(query: Float32Array, labels: Uint32Array): CodeDistances | null
   /** Releases the file. No search may follow. */
   close(): void
 }

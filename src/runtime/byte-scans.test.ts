@@ -126,11 +126,12 @@ test('an 8-bit scan returns the hits of an exact scan', { skip: nativeKernels() 
     await nextIteration()
   }
   assert(!usesCodes('', { queries: query }))
+  assert(usesCodes(`id >= ${OUTLIERS - 5}`, { queries: query }))
   assert(usesCodes(`id >= ${OUTLIERS}`, { queries: query }))
   write('deletion', 0, OUTLIERS)
   const listed = `id in [${Array.from({ length: 2_500 }, (_, at) => ROWS - at).join()}]`
   const check = (): void => {
-    for (const filter of ['', 'id % 4 != 0', listed])
+    for (const filter of ['', 'id % 4 != 0', 'id % 4 == 0', listed])
       for (const limit of [1, 10, 50]) assert(usesCodes(filter, { limit }), filter.slice(0, 20))
   }
   check()
@@ -143,8 +144,9 @@ test('an 8-bit scan returns the hits of an exact scan', { skip: nativeKernels() 
   assert(host.memory.heldBytes < 4 * DIMENSION * ROWS, 'the segment was not compacted')
   check()
 
-  assert(!usesCodes('id % 4 == 0'))
-  assert(!usesCodes('', { expansion: 500 }))
+  assert(usesCodes('', { expansion: 500 }))
+  assert(!usesCodes('id % 100 == 0'))
+  // This query lies far outside the range of the codes, so they exclude no row.
   assert(!usesCodes('', { queries: new Uint8Array(new Float32Array(DIMENSION).fill(2).buffer) }))
   host.change(SHARD, { ...DEFINITION, graphs: [{ ...GRAPH, isAutomatic: false }] })
   assert(!usesCodes(''))

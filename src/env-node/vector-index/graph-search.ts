@@ -6,7 +6,6 @@ import {
   type IndexShape,
   type NearestIndex,
   NO_CANDIDATES,
-  type Shortlist,
 } from '../../env/nearest-index.ts'
 import type { EncodedQuery, ScalarQuantizer } from './scalar-quantizer.ts'
 
@@ -21,22 +20,16 @@ export type StoredGraph = {
   readonly connectivity: number
   /** Walks the graph for each query, on up to `threads` threads. */
   walk(queries: readonly GraphQuery[], wanted: number, threads: number): readonly Neighbours[]
-  /** Compares the query with the vector of each label. Returns none unless the graph's labels are consecutive from 0. */
-  scan?(query: GraphQuery, wanted: number, labels: Uint32Array): Neighbours
+  /** The query's distance to the vector of each label, of which there is at least one. Null unless the graph's labels are consecutive from 0. */
+  compare?(query: GraphQuery, labels: Uint32Array): Float32Array | null
   close(): void
 }
-
-/** A scan keeps this many labels for each hit, plus a surplus, so that the last of them is clearly not a hit. */
-const SCANNED_PER_HIT = 4
-const SCANNED_SURPLUS = 24
-/** A clipped vector seems nearer than it is, so a scan returns at least this many labels for each hit. */
-const RETURNED_PER_HIT_MIN = 2
 
 export function searchesOf(
   graph: StoredGraph,
   { metric, dimension, count }: IndexShape,
   quantizer: ScalarQuantizer | null,
-): Required<Pick<NearestIndex, 'connectivity' | 'search' | 'searchEach' | 'searchAmong' | 'close'>> {
+): Required<Pick<NearestIndex, 'connectivity' | 'search' | 'searchEach' | 'compareCodes' | 'close'>> {
   let isOpen = true
   const isSimilarity = metric === 'IP' || metric === 'COSINE'
   const encode = (query: Float32Array): EncodedQuery | null => {
@@ -73,39 +66,14 @@ export function searchesOf(
     connectivity: graph.connectivity,
     search: (query, limit, expansion) => searchEach([query], limit, expansion, 1)[0] as Candidates,
     searchEach,
-    searchAmong: (query, limit, labels) => {
-      const encoded = metric === 'IP' ? null : encode(query)
-      return encoded && scanCodes(graph, encoded, limit, labels)
+    compareCodes: (query, labels) => {
+      const encoded = metric === 'IP' || labels.length === 0 ? null : encode(query)
+      const distances = encoded && graph.compare?.(encoded.codes, labels)
+      return encoded && distances ? { distances, distanceMaxFor: encoded.distanceMaxFor } : null
     },
     close: () => {
       isOpen = false
       graph.close()
     },
-  }
-}
-
-/** See `NearestIndex.searchAmong`. */
-function scanCodes(
-  graph: StoredGraph,
-  query: EncodedQuery,
-  limit: number,
-  among: Uint32Array,
-): Shortlist | null {
-  if (graph.scan === undefined || query.isClipped) return null
-  const wanted = SCANNED_PER_HIT * limit + SCANNED_SURPLUS
-  if (among.length <= wanted) return { labels: among, boundary: null }
-  const { labels, distances } = graph.scan(query.codes, wanted, among)
-  if (labels.length < wanted) return null
-  const lastHit = distances[limit - 1] as number
-  const cutoff = lastHit + query.roundingMarginAt(lastHit)
-  const end = distances.findIndex((distance) => distance > cutoff)
-  if (end === -1) return null
-  const length = Math.max(end, RETURNED_PER_HIT_MIN * limit)
-  const omitted = distances[length] as number
-  // The boundary is the best exact score that an omitted vector can have. `roundingMarginAt` allows for the quantization errors
-  // of two approximate distances. The caller compares the boundary with exact scores, so half of that margin is enough.
-  return {
-    labels: labels.slice(0, length),
-    boundary: query.scoreOf(omitted - query.roundingMarginAt(omitted) / 2),
   }
 }

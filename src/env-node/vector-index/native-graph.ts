@@ -34,18 +34,13 @@ export function openNativeGraph(
   const { handle, count, connectivity } = opened
   assert.equal(count, shape.count)
   const bytesOf = shape.metric === 'HAMMING' ? packBits : viewBytes
-  const search = (
-    queries: readonly GraphQuery[],
-    wanted: number,
-    threads: number,
-    ...among: Uint32Array[]
-  ): Neighbours[] => {
+  const search = (queries: readonly GraphQuery[], wanted: number, threads: number): Neighbours[] => {
     const matrix =
       queries.length === 1 ? bytesOf(queries[0] as GraphQuery) : Buffer.concat(queries.map(bytesOf))
     const counts = pooledArray(Uint32Array, queries.length)
     const labels = pooledArray(Uint32Array, queries.length * wanted)
     const distances = pooledArray(Float32Array, labels.length)
-    const status = kernels.search(handle, matrix, counts, labels, distances, threads, ...among)
+    const status = kernels.search(handle, matrix, counts, labels, distances, threads)
     if (status === Status.unreadable) {
       onUnreadable(unreadable(file))
       counts.fill(0)
@@ -59,7 +54,13 @@ export function openNativeGraph(
     connectivity,
     walk: (queries, wanted, threads) =>
       search(queries, wanted, Math.min(threads, Math.ceil((queries.length * wanted) / THREAD_CANDIDATES))),
-    scan: (query, wanted, labels) => search([query], wanted, 1, labels)[0] as Neighbours,
+    compare: (query, labels) => {
+      const distances = pooledArray(Float32Array, labels.length)
+      const status = kernels.compare(handle, bytesOf(query), labels, distances)
+      assert(status !== undefined, 'the kernel has refused its arguments')
+      if (status === Status.unreadable) onUnreadable(unreadable(file))
+      return status === Status.ok ? distances : null
+    },
     close: () => kernels.close(handle),
   }
 }

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, describe, it, type TestContext } from 'node:test'
 import { createSimRandom } from '../../../sim/world/random.ts'
-import { INDEX_METRICS, type IndexMetric, type IndexShape } from '../../env/nearest-index.ts'
+import { INDEX_METRICS, type IndexShape } from '../../env/nearest-index.ts'
 import { createKernel, type Kernel, Region, setNativePass } from '../../state/tables/distance/region.ts'
 import { VectorArena } from '../../state/tables/distance/vector-arena.ts'
 import { VectorTable } from '../../state/tables/distance/vector-table.ts'
@@ -13,7 +13,6 @@ import { DataType } from '../../state/tables/schema.ts'
 import { searchesOf } from './graph-search.ts'
 import { openNativeGraph } from './native-graph.ts'
 import { graphKernels, type NativeKernels, nativeKernels, Status, searchKernel } from './native-kernels.ts'
-import { product } from './product-space.ts'
 import { ScalarQuantizer } from './scalar-quantizer.ts'
 import { Index, MetricKind, ScalarKind } from './usearch-binding.ts'
 import { createUsearchIndexes } from './usearch-index.ts'
@@ -80,15 +79,28 @@ function isClose(actual: number | undefined, expected: number | undefined): bool
   )
 }
 
-function exactDistance(metric: IndexMetric, query: Float32Array, vector: Float32Array): number {
-  if (metric === 'L2') return product(vector, vector) - 2 * product(query, vector)
-  return -product(query, vector) / Math.sqrt(product(vector, vector))
-}
-
-function openCodes(t: TestContext, shape: IndexShape, vectors: Float32Array) {
-  const quantizer = ScalarQuantizer.train(shape, vectors)
-  const { graph } = buildGraph(t, KINDS[0], shape.dimension, quantizer.encodeRows(vectors))
-  return searchesOf(graph, shape, quantizer)
+/** For each query, checks the bound of every row. Returns the rows that the bound of the tenth hit admits, on average. */
+function checkCodeBounds(
+  t: TestContext,
+  shape: IndexShape,
+  vectors: Float32Array,
+  queries: readonly Float32Array[],
+  quantizer = ScalarQuantizer.train(shape, vectors),
+): number {
+  const { metric, dimension, count } = shape
+  const { graph } = buildGraph(t, KINDS[0], dimension, quantizer.encodeRows(vectors))
+  const { compareCodes } = searchesOf(graph, shape, quantizer)
+  const table = new VectorTable(new VectorArena(), DataType.floatVector, dimension)
+  table.append(new Uint8Array(vectors.buffer), count)
+  let admitted = 0
+  for (const query of queries) {
+    const { distances, distanceMaxFor } = compareCodes(query, range(count).reverse()) ?? assert.fail()
+    const { rows, scores } = table.nearest(metric, new Uint8Array(query.buffer), count, null)
+    for (const [at, row] of rows.entries())
+      assert((distances[row] as number) <= distanceMaxFor(scores[at] as number), `row ${row} of ${dimension}`)
+    admitted += distances.filter((distance) => distance <= distanceMaxFor(scores[9] as number)).length
+  }
+  return admitted / queries.length
 }
 
 it('the kernel suits the CPU, and an index answers with it as it does with usearch', () => {
@@ -126,10 +138,10 @@ describe(`the graph kernels (seed ${SEED})`, { skip: graphKernels() === null }, 
           const query = draw(dimension)
           const { keys, distances } = index.search(unconverted(query), wanted, 1)
           const [walked = assert.fail()] = graph.walk([query], wanted, 1)
-          const scanned = graph.scan?.(query, COUNT, range(COUNT)) ?? assert.fail()
-          const distanceOf = (label: number) => scanned.distances[scanned.labels.indexOf(label)]
+          const compared = graph.compare?.(query, range(COUNT)) ?? assert.fail()
+          const distanceOf = (label: number) => compared[label]
           const context = `${dimension} dimensions, ${wanted} wanted`
-          assert.deepEqual(scanned.distances, scanned.distances.toSorted(), context)
+          assert.deepEqual(walked.distances, walked.distances.toSorted(), context)
           assert.deepEqual(Array.from(walked.labels, distanceOf), [...walked.distances], context)
           assert(
             keys.every((key, at) => isClose(distanceOf(Number(key)), distances[at])),
@@ -137,7 +149,7 @@ describe(`the graph kernels (seed ${SEED})`, { skip: graphKernels() === null }, 
           )
           const isEqual = distances.every((distance, at) => isClose(walked.distances[at], distance))
           // The walks can differ only in the order in which they expand equally distant nodes.
-          assert(isEqual || new Set(scanned.distances).size < COUNT, context)
+          assert(isEqual || new Set(compared).size < COUNT, context)
           walks += 1
           equalWalks += Number(isEqual)
         }
@@ -173,38 +185,50 @@ describe(`the graph kernels (seed ${SEED})`, { skip: graphKernels() === null }, 
 })
 
 describe(`the 8-bit scan (seed ${SEED})`, { skip: graphKernels() === null }, () => {
-  for (const metric of ['L2', 'COSINE'] as const)
-    it(`returns every nearest row by ${metric}, or declines among too many near-duplicates`, (t) => {
+  for (const metric of ['L2', 'COSINE'] as const) {
+    it(`admits few rows by ${metric} besides the hits and their near-duplicates`, (t) => {
       const [dimension, count] = [67, 1_800]
       for (const setSize of [1, 40, 300]) {
         const centres = floats((count / setSize) * dimension)
         const vectors = floats(count * dimension).map(
           (noise, at) => 0.005 * noise + (centres[at % centres.length] as number),
         )
-        const { searchAmong } = openCodes(t, { metric, dimension, count }, vectors)
-        const labels = range(count).filter(() => random.next() < 0.7)
-        const vectorOf = (label: number) =>
-          vectors.subarray((count - 1 - label) * dimension, (count - label) * dimension)
-        let answered = 0
-        for (let round = 0; round < 10; round++) {
-          const query = vectorOf(below(count)).map((value) => 0.9 * value + 0.05 * (random.next() - 0.5))
-          const shortlist = searchAmong(query, 10, labels)
-          if (shortlist === null) continue
-          const found = shortlist.labels
-          answered += 1
-          const ranked = Array.from(labels, (label) => ({
-            label,
-            distance: exactDistance(metric, query, vectorOf(label)),
-          })).sort((left, right) => left.distance - right.distance)
-          const { distance: omitted } = ranked.find(({ label }) => !found.includes(label)) ?? assert.fail()
-          const [boundary, squares] = [shortlist.boundary ?? assert.fail(), product(query, query)]
-          assert(omitted >= (metric === 'L2' ? boundary - squares : -boundary * Math.sqrt(squares)))
-          assert(found.length < 64 && found.every((label) => labels.includes(label)))
-          assert(ranked.slice(0, 10).every(({ label }) => found.includes(label)))
-        }
-        assert.equal(answered, setSize === 300 ? 0 : 10, `sets of ${setSize}`)
+        const queries = Array.from({ length: 10 }, () =>
+          vectors
+            .subarray(below(count) * dimension)
+            .slice(0, dimension)
+            .map((value) => 0.9 * value + 0.05 * (random.next() - 0.5)),
+        )
+        const admitted = checkCodeBounds(t, { metric, dimension, count }, vectors, queries)
+        assert(admitted <= Math.max(setSize, 30), `${admitted} rows with sets of ${setSize}`)
       }
     })
+
+    it(`excludes no hit by ${metric} among clipped, tiny, huge and equal vectors`, (t) => {
+      for (const factor of [1, 1e-22, 1e-41, 1e18, 1e30]) {
+        const shape = { metric, dimension: 64, count: 100 }
+        const draw = (count: number) => floats(count * 64).map((value) => factor * value)
+        const quantizer = ScalarQuantizer.train(shape, draw(20))
+        const vectors = draw(100).map((value, at) => (at % 500 === 0 ? 50 * value : value))
+        const queries = [
+          draw(1),
+          draw(1).map((value) => 3 * value),
+          vectors.slice(0, 64),
+          new Float32Array(64),
+        ]
+        checkCodeBounds(t, shape, vectors, queries, quantizer)
+      }
+    })
+  }
+
+  it('excludes no hit if every rounding error has the worst direction', (t) => {
+    const shape = { metric: 'L2', dimension: 64, count: 10 } as const
+    const quantizer = ScalarQuantizer.train(shape, new Float32Array(128).fill(-1).fill(1, 64))
+    const step = 1 / Buffer.from(quantizer.toBytes()).readFloatLE(0)
+    // The rows are rounded up by almost half a step in each dimension, and the query down.
+    const vectors = new Float32Array(640).map((_, at) => (Math.floor(at / 64) + 0.501) * step)
+    checkCodeBounds(t, shape, vectors, [new Float32Array(64).fill(0.499 * step)], quantizer)
+  })
 })
 
 describe(`the bounds checks (seed ${SEED})`, { skip: graphKernels() === null }, () => {
@@ -225,8 +249,10 @@ describe(`the bounds checks (seed ${SEED})`, { skip: graphKernels() === null }, 
       const opened = openRaw(file, bytes.length)
       const counts = new Uint32Array(1)
       if (typeof opened === 'object') {
-        kernels.search(opened.handle, Uint8Array.of(round), counts, range(40), floats(40), 1, range(41))
-        assert.equal(counts[0], 0, 'a scan accepted an unknown label')
+        const compare = (count: number) =>
+          kernels.compare(opened.handle, Uint8Array.of(round), range(count), floats(count))
+        assert.notEqual(compare(41), Status.ok, 'a scan accepted an unknown label')
+        compare(40)
         kernels.search(opened.handle, Uint8Array.of(round), counts, range(40), floats(40), 1)
         kernels.close(opened.handle)
         outcomes.add(counts.includes(0) ? 'declined' : 'answered')
@@ -251,8 +277,13 @@ describe(`the bounds checks (seed ${SEED})`, { skip: graphKernels() === null }, 
     assert.equal(search(16, 2, 4, 4), Status.ok)
     for (const status of [search(15, 2, 4, 4), search(0, 0, 4, 4), search(16, 2, 1, 1), search(16, 2, 4, 3)])
       assert.equal(status, undefined)
+    const compare = (bytes: number, labels: number, distances: number) =>
+      kernels.compare(opened.handle, new Uint8Array(bytes), range(labels), floats(distances))
+    assert.equal(compare(8, 4, 4), Status.ok)
+    for (const status of [compare(7, 4, 4), compare(8, 4, 3), compare(8, 0, 0)])
+      assert.equal(status, undefined)
     kernels.close(opened.handle)
-    assert.equal(search(16, 2, 4, 4), undefined)
+    assert.deepEqual([search(16, 2, 4, 4), compare(8, 4, 4)], [undefined, undefined])
   })
 
   it('refuse a one-bit pass outside its memory', ALL_KERNELS, () => {
@@ -397,5 +428,12 @@ describe(`the exact scan (seed ${SEED})`, ALL_KERNELS, () => {
       assert.equal(kernels.score(memory, ...valid), status)
     }
     assert.equal(kernels.score(memory, ...valid.with(5, 0).with(6, 33)), undefined)
+    // With a stride of 0, the picks are the addresses of a row and of its inverse norm.
+    for (const [addresses, status] of [[[1_008, 1_020], Status.ok], [[1_009, 0]], [[0, 1_021]]] as const) {
+      new Uint32Array(memory.buffer, 64).set([512, 256, ...addresses])
+      assert.equal(kernels.score(memory, ...valid.with(3, 0)), status)
+    }
+    assert.equal(kernels.score(memory, ...valid.with(3, 0).with(5, 0)), undefined)
+    assert.equal(kernels.score(memory, ...valid.with(3, 0).with(5, 1_012)), undefined)
   })
 })

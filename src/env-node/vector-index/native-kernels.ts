@@ -24,8 +24,8 @@ export type GraphKernels = {
   /** Idempotent. */
   close(handle: Handle): void
   /**
-   * Walks the graph for each of the concatenated queries, or scans the labels `among`. `counts` receives the number of results
-   * of each query. The queries share `labels` and `distances` in equal parts, whose length is the number of wanted results.
+   * Walks the graph for each of the concatenated queries. `counts` receives the number of results of each query.
+   * The queries share `labels` and `distances` in equal parts, whose length is the number of wanted results.
    */
   search(
     handle: Handle,
@@ -34,8 +34,9 @@ export type GraphKernels = {
     labels: Uint32Array,
     distances: Float32Array,
     threads: number,
-    ...among: Uint32Array[]
   ): number | undefined
+  /** Writes the query's distance to the vector of each label. The status is `unsupported` unless the graph has all of them, consecutive from 0. */
+  compare(handle: Handle, query: Uint8Array, labels: Uint32Array, distances: Float32Array): number | undefined
 }
 
 export type NativeKernels = GraphKernels & {
@@ -55,6 +56,7 @@ export function graphKernels(): GraphKernels | null {
     open: (...args) => nativeCall(() => addon.open(...args)),
     close: (handle) => nativeCall(() => addon.close(handle)),
     search: (...args) => nativeCall(() => addon.search(...args)),
+    compare: (...args) => nativeCall(() => addon.compare(...args)),
     ...('estimate' in addon && {
       estimate: (...args) => nativeCall(() => addon.estimate(...args)),
       score: (...args) => nativeCall(() => addon.score(...args)),

@@ -37,15 +37,16 @@ const NOISE_SHARE_MAX = 0.02
 const COMPARED_CANDIDATES_MIN = 10
 /** The inner products of a query's candidates must span this many times their rounding error. */
 const PRODUCT_SPAN_MIN = 8
-/** The rounding margin, in standard deviations of one distance. */
-const MARGIN_DEVIATIONS = 5
+/** The largest error of one operation on 32-bit floats: relative, and absolute for a result that underflows. */
+const FLOAT_ERROR = 2 ** -24
+const UNDERFLOW_ERROR = 2 ** -149
+/** A bound on the operations whose errors add up in a score, beyond one for each component. */
+const SCORE_OPERATIONS = 16
 
 export type EncodedQuery = {
   readonly codes: Int8Array
-  /** Clipping has moved the query by more than one code step. */
-  readonly isClipped: boolean
-  /** A vector whose squared code distance exceeds `distance` by this margin is almost certainly farther than a vector at `distance`. */
-  roundingMarginAt(distance: number): number
+  /** See `CodeDistances`. Only for L2 and COSINE. */
+  readonly distanceMaxFor: (score: number) => number
   /** Converts a usearch distance between codes to an approximate score. */
   scoreOf(distance: number): number
   /**
@@ -54,6 +55,9 @@ export type EncodedQuery = {
    */
   isReliable(distances: Float32Array): boolean
 }
+
+/** How far clipping and then rounding have moved a vector, in code steps. */
+type EncodingError = { readonly shift: number; readonly rounding: number }
 
 export function canQuantize({ metric, dimension, count }: IndexShape): boolean {
   return metric !== 'HAMMING' && dimension >= DIMENSION_MIN && count > 0
@@ -126,7 +130,7 @@ export class ScalarQuantizer {
     for (let from = 0; from < vectors.length; from += dimension) {
       const vector = vectors.subarray(from, from + dimension)
       const factor = factorOf(this.#metric, vector)
-      const isClipped = this.#encode(vector, factor, this.#scale, codes, from) > CLIPPED_STEPS
+      const isClipped = this.#encode(vector, factor, this.#scale, codes, from).shift > CLIPPED_STEPS
       if (isClipped) this.#clippedCount += 1
       // Two cases make the codes unusable. For COSINE, a zero vector would appear to have a cosine of 0.5 with every query. For
       // IP, clipping shortens the longest vectors, which are the best matches.
@@ -139,13 +143,11 @@ export class ScalarQuantizer {
     const metric = this.#metric
     const scale = metric === 'IP' ? scaleFor(largestMagnitude(query)) : this.#scale
     const codes = pooledArray(Int8Array, query.length)
-    const shift = this.#encode(query, factorOf(metric, query), scale, codes, 0)
+    const { shift, rounding } = this.#encode(query, factorOf(metric, query), scale, codes, 0)
     const unit = 1 / (scale * this.#scale)
     return {
       codes,
-      isClipped: shift > 1,
-      roundingMarginAt: (distance) =>
-        MARGIN_DEVIATIONS * ROUNDING_NOISE * 2 * Math.sqrt(distance + codes.length),
+      distanceMaxFor: (score) => this.#distanceMaxFor(score, rounding),
       scoreOf: (distance) => {
         if (metric === 'IP') return (1 - distance) * unit
         return metric === 'COSINE' ? 1 - (distance * unit) / 2 : distance * unit
@@ -174,19 +176,44 @@ export class ScalarQuantizer {
     return 2 * noise <= NOISE_SHARE_MAX * distance
   }
 
-  /** Writes the code of `vector * factor` at `from`. Returns how far clipping moved it, in code steps. */
-  #encode(vector: Float32Array, factor: number, scale: number, codes: Int8Array, from: number): number {
+  /**
+   * The largest squared distance between the codes of a query and of a vector whose exact score is `score` or better.
+   *
+   * Encoding scales both vectors, clips them and rounds them. Clipping never increases a distance. Rounding has moved the query by
+   * `queryRounding`, and the other vector by at most half a step in each dimension. By the triangle inequality, the codes are
+   * at most these two lengths farther apart than the scaled vectors. The score itself is computed with 32-bit floats, so the bound
+   * also allows for their errors.
+   */
+  #distanceMaxFor(score: number, queryRounding: number): number {
+    const dimension = this.#centres.length
+    const error = (dimension + SCORE_OPERATIONS) * FLOAT_ERROR
+    const squared =
+      this.#metric === 'COSINE' ? 2 * (1 - score + error) : score * (1 + error) + dimension * UNDERFLOW_ERROR
+    return (Math.sqrt(squared) * this.#scale + queryRounding + Math.sqrt(dimension) / 2) ** 2 * (1 + error)
+  }
+
+  /** Writes the code of `vector * factor` at `from`. */
+  #encode(
+    vector: Float32Array,
+    factor: number,
+    scale: number,
+    codes: Int8Array,
+    from: number,
+  ): EncodingError {
     const centres = this.#centres
-    let squares = 0
+    let clipped = 0
+    let rounded = 0
     for (let at = 0; at < vector.length; at++) {
       let value = ((vector[at] as number) * factor - (centres[at] as number)) * scale
       if (Math.abs(value) > CODE_MAX) {
-        squares += (Math.abs(value) - CODE_MAX) ** 2
+        clipped += (Math.abs(value) - CODE_MAX) ** 2
         value = Math.sign(value) * CODE_MAX
       }
-      codes[from + at] = Math.floor(value + 0.5)
+      const code = Math.floor(value + 0.5)
+      rounded += (code - value) * (code - value)
+      codes[from + at] = code
     }
-    return Math.sqrt(squares)
+    return { shift: Math.sqrt(clipped), rounding: Math.sqrt(rounded) }
   }
 }
 

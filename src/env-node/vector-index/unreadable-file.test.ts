@@ -74,9 +74,9 @@ it('a search throws a typed error if no callback receives it', { skip }, () => {
 it('the 8-bit scan declines, and the kernels refuse a file that shrinks while they open it', { skip }, () => {
   const [file, errors] = [copyOfIndex(), [] as string[]]
   const index = indexes.open(file, SHAPE, (error) => errors.push(error.name))
-  assert(index.searchAmong?.(queryOf(7), 1, rows)?.labels.includes(7))
+  assert.equal(index.compareCodes?.(queryOf(7), rows)?.distances[7], 0)
   truncateSync(file, 0)
-  assert.deepEqual([index.searchAmong?.(queryOf(7), 1, rows), errors], [null, ['diskFault']])
+  assert.deepEqual([index.compareCodes?.(queryOf(7), rows), errors], [null, ['diskFault']])
   index.close()
   const descriptor = openSync(file, 'r')
   assert.equal(graphKernels()?.open(descriptor, statSync(original).size), Status.unreadable)

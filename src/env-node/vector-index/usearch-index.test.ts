@@ -123,9 +123,15 @@ describe('an index', () => {
         for (let row = 0; row < 35; row++) {
           const query = scaled.subarray(16 * row, 16 * (row + 1))
           const found = [index.search(query, 20, 100).rows]
-          if (isQuantized && searcher.isNative)
-            found.push(index.searchAmong?.(query, 10, labels)?.labels ?? assert.fail('no 8-bit scan'))
-          const { rows: nearest } = table.nearest('COSINE', table.read(row), 10, null)
+          const { rows: nearest, scores } = table.nearest('COSINE', table.read(row), 10, null)
+          if (isQuantized && searcher.isNative) {
+            const { distances, distanceMaxFor } = index.compareCodes?.(query, labels) ?? assert.fail()
+            const near = labels.filter(
+              (at) => (distances[at] as number) <= distanceMaxFor(scores[9] as number),
+            )
+            assert(near.length < shape.count / 4, `query ${row} has ${near.length} candidates`)
+            found.push(near)
+          }
           for (const rows of found)
             assert(
               nearest.every((near) => rows.includes(near)),

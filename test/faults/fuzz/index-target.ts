@@ -85,10 +85,9 @@ function searchAndClose(random: SimRandom, index: NearestIndex, sample: Sample):
     const found = [
       ...queries.map((query) => index.search(query, limit, expansion)),
       ...(index.searchEach?.(queries, limit, expansion, 2) ?? []),
-      ...queries.map((query) => ({
-        rows: index.searchAmong?.(query, limit, labels)?.labels.subarray(0, limit) ?? new Uint32Array(),
-      })),
     ]
+    for (const query of queries)
+      assert.equal(index.compareCodes?.(query, labels)?.distances.length ?? labels.length, labels.length)
     for (const { rows } of found) {
       assert(rows.length <= limit)
       assert.equal(new Set(rows).size, rows.length, 'a label was returned twice')

@@ -13,7 +13,7 @@ import {
   renumberLabels,
   type ScannedRows,
 } from '../../../state/tables/view/search/index-labels.ts'
-import type { Proposal } from '../../../state/tables/view/search/search-segment.ts'
+import type { ComparedRows, Proposal } from '../../../state/tables/view/search/search-segment.ts'
 import type { Segment } from '../../../state/tables/view/segment.ts'
 import type { Graph } from '../view-messages.ts'
 import type { IndexFile } from './index-file-name.ts'
@@ -92,7 +92,7 @@ export class OpenIndex {
     return this.#indexed.segment.count - this.#labels.covered + this.#labels.skipped.length
   }
 
-  /** The sum of `unindexedCount` over all searches of this index. */
+  /** The unindexed rows that all searches of this index have scanned, as an estimate. */
   get scannedCount(): number {
     return this.#scannedCount
   }
@@ -143,10 +143,14 @@ export class OpenIndex {
   }
 
   /** See `ByteScanner`. Also returns null if the index was extended past the read's snapshot. */
-  proposeAmong(query: Float32Array, limit: number, among: ScannedRows): Proposal | null {
-    if (this.#labels.covered > among.count) return null
-    const found = this.#index.searchAmong?.(query, limit, labelsAmong(this.#labels, among)) ?? null
-    return found && { boundary: found.boundary, ...this.#proposalOf(found.labels) }
+  compareCodes(query: Float32Array, among: ScannedRows): ComparedRows | null {
+    const { covered, skipped } = this.#labels
+    if (covered > among.count) return null
+    const { rows, labels } = labelsAmong(this.#labels, among)
+    const compared = this.#index.compareCodes?.(query, labels) ?? null
+    if (compared === null) return null
+    this.#scannedCount += Math.ceil((this.unindexedCount * among.allowedCount) / among.count)
+    return { rows, covered, skipped, distances: compared.distances, distanceMaxFor: compared.distanceMaxFor }
   }
 
   /** Null if the index cannot search in parallel. */

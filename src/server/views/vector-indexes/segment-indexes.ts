@@ -14,7 +14,7 @@ import { isCorruption, storageError, toStorageError } from '../../../base/errors
 import type { Logger } from '../../../env/logger.ts'
 import type { NearestIndex } from '../../../env/nearest-index.ts'
 import type { Metric } from '../../../state/tables/distance/metric.ts'
-import { toNumbers } from '../../../state/tables/distance/to-numbers.ts'
+import { queryNumbers } from '../../../state/tables/distance/to-numbers.ts'
 import type { Field } from '../../../state/tables/schema.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import { runWhile, type Task } from '../../../state/tables/task.ts'
@@ -273,11 +273,11 @@ export class SegmentIndexes {
       costOf: searchCostOf,
       propose: (segment, field, metric, vector, count) => {
         const found = usable(segment, field, metric, count)
-        return found?.index.propose(toNumbers(field.type, vector), count, found.examined) ?? null
+        return found?.index.propose(queryNumbers(field.type, vector), count, found.examined) ?? null
       },
       proposeEach: (segment, field, metric, vectors, count, threads) => {
         const found = usable(segment, field, metric, count)
-        const queries = vectors.map((vector) => toNumbers(field.type, vector))
+        const queries = vectors.map((vector) => queryNumbers(field.type, vector))
         return found?.index.proposeEach(queries, count, found.examined, threads) ?? null
       },
       scannerOf: (segment, field, metric) => {
@@ -286,7 +286,7 @@ export class SegmentIndexes {
             ? indexOf(tracked, segment, { field, metric })
             : null
         if (index === null || !index.hasCodes || index.check.expansionFactor === null) return null
-        return (vector, limit, among) => index.proposeAmong(toNumbers(field.type, vector), limit, among)
+        return (vector, among) => index.compareCodes(queryNumbers(field.type, vector), among)
       },
     }
   }

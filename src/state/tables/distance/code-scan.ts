@@ -9,7 +9,7 @@ import { type Field, vectorBytes } from '../schema.ts'
 import type { Task } from '../task.ts'
 import type { Hits, Metric } from './metric.ts'
 import { Ranking, type RowOrder } from './ranking.ts'
-import { toNumbers } from './to-numbers.ts'
+import { queryNumbers } from './to-numbers.ts'
 import type { VectorTable } from './vector-table.ts'
 
 /** The vector bytes that are rescored between two yields. */
@@ -34,7 +34,7 @@ export function* scanCodes(table: VectorTable, scan: CodeScan): Task<Hits | null
   const { field, metric, vector, limit, firstRow, endRow, allowed } = scan
   const { codes } = table
   if (codes === null) return null
-  const query = toNumbers(field.type, vector)
+  const query = queryNumbers(field.type, vector)
   const ranking = new Ranking(metric, limit, endRow - firstRow, null, scan.compareRows)
   const batchRows = Math.ceil(STEP_BYTES / vectorBytes(field))
   const rescore = (rows: Uint32Array): Task<boolean> => rescoreRows(table, scan, ranking, rows, batchRows)

@@ -223,6 +223,7 @@
       (br_if $next (local.tee $count (i32.sub (local.get $count) (i32.const 1))))))
 
   ;; Scores of `count` > 0 rows: those whose numbers are at `picks`, or the first ones when it is 0.
+  ;; With a `stride` of 0, the rows may lie anywhere: each pick is then two addresses, of a row and of its inverse length.
   ;; Metrics: 0 L2, 1 IP, 2 COSINE, 3 HAMMING, 4 JACCARD. Int8 is compared as it is; Float16 and BFloat16 are widened,
   ;; and the query must be already. `bytes` are those of the query, `inverse` is one over its length.
   (func (export "score")
@@ -230,15 +231,22 @@
     (param $picks i32) (param $count i32) (param $query i32) (param $bytes i32) (param $inverse f32)
     (param $wide i32) (param $scores i32)
     (local $index i32) (local $row i32) (local $at i32) (local $score f32) (local $is_int8 i32) (local $is_short i32)
-    (local $row_inverse f32)
+    (local $row_inverse f32) (local $inverse_at i32)
     (local.set $is_int8 (i32.eq (local.get $kind) (i32.const 3)))
     (local.set $is_short (i32.and (i32.ne (local.get $kind) (i32.const 0)) (i32.eqz (local.get $is_int8))))
     (loop $next
-      (local.set $row (local.get $index))
-      (if (local.get $picks)
-        (then (local.set $row
-          (i32.load (i32.add (local.get $picks) (i32.shl (local.get $index) (i32.const 2)))))))
-      (local.set $at (i32.add (local.get $rows) (i32.mul (local.get $row) (local.get $stride))))
+      (if (local.get $stride)
+        (then
+          (local.set $row (local.get $index))
+          (if (local.get $picks)
+            (then (local.set $row
+              (i32.load (i32.add (local.get $picks) (i32.shl (local.get $index) (i32.const 2)))))))
+          (local.set $at (i32.add (local.get $rows) (i32.mul (local.get $row) (local.get $stride))))
+          (local.set $inverse_at (i32.add (local.get $inverses) (i32.shl (local.get $row) (i32.const 2)))))
+        (else
+          (local.set $at (i32.add (local.get $picks) (i32.shl (local.get $index) (i32.const 3))))
+          (local.set $inverse_at (i32.load offset=4 (local.get $at)))
+          (local.set $at (i32.load (local.get $at)))))
       (if (local.get $is_short)
         (then
           (call $widen (local.get $kind) (local.get $at) (local.get $wide) (local.get $bytes))
@@ -258,7 +266,7 @@
               (then (call $int8_product (local.get $at) (local.get $query) (local.get $bytes)))
               (else (call $product (local.get $at) (local.get $query) (local.get $bytes)))))
           (br_if $scored (i32.eq (local.get $metric) (i32.const 1)))
-          (local.set $row_inverse (f32.load (i32.add (local.get $inverses) (i32.shl (local.get $row) (i32.const 2)))))
+          (local.set $row_inverse (f32.load (local.get $inverse_at)))
           (local.set $score (f32.mul (f32.mul (local.get $score) (local.get $inverse)) (local.get $row_inverse)))
           ;; Near the limits of f32, a row's product and inverse length overflow or become subnormal. No Int8 row gets there.
           (if (i32.or

@@ -118,8 +118,8 @@ export function createKernel(memory: WebAssembly.Memory): Kernel {
   return {
     ...portable,
     score: (...args) => {
-      const [stride, count] = [args[3], args[6]]
-      if (stride * count < NATIVE_SCORE_BYTES_MIN) return portable.score(...args)
+      const [count, rowBytes] = [args[6], args[8]]
+      if (count * rowBytes < NATIVE_SCORE_BYTES_MIN) return portable.score(...args)
       if (native.score(bytes, ...args) !== undefined) return
       // The native kernel does not support these rows, or the memory has grown beyond the view.
       if (bytes.buffer !== memory.buffer) bytes = new Uint8Array(memory.buffer)

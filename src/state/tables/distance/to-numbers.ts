@@ -1,5 +1,6 @@
 /** Converts vectors of any type to f32, the only type that an approximate index accepts. */
 import assert from 'node:assert/strict'
+import { pooledArray } from '../../../base/pooled-array.ts'
 import { DataType } from '../schema.ts'
 
 /** The components of consecutive vectors in column layout. Bits of binary vectors become 0 and 1. */
@@ -20,6 +21,14 @@ export function toNumbers(type: DataType, values: Uint8Array): Float32Array<Arra
     default:
       return assert.fail(`not a dense vector type: ${type}`)
   }
+}
+
+/** As `toNumbers` for one query. The result comes from a pool, because a buffer of its own costs more than the copy. */
+export function queryNumbers(type: DataType, query: Uint8Array): Float32Array {
+  if (type !== DataType.floatVector) return toNumbers(type, query)
+  const bytes = pooledArray(Uint8Array, query.length)
+  bytes.set(query)
+  return new Float32Array(bytes.buffer, bytes.byteOffset, query.length / Float32Array.BYTES_PER_ELEMENT)
 }
 
 function fromBits(bytes: Uint8Array): Float32Array<ArrayBuffer> {

@@ -39,6 +39,9 @@ type RowBlock = Block & {
   count: number
 }
 
+/** The kernel has left `count` scores in the region's scratch area. */
+type ScoredRows = { readonly region: Region; readonly count: number }
+
 /** The kernel's code for each vector type, and the factor by which it grows when widened to f32. */
 const KINDS: ReadonlyMap<DataType, readonly [kind: number, growth: number]> = new Map([
   [DataType.floatVector, [0, 1]],
@@ -261,7 +264,8 @@ export class VectorTable {
     bounds: Bounds | null = null,
   ): Hits {
     const kept = pooledArray(Uint32Array, rows.length)
-    let [count, isAscending] = [0, true]
+    let count = 0
+    let isAscending = true
     for (let at = 0; at < rows.length; at++) {
       const row = rows[at] as number
       isAscending &&= at === 0 || row > (rows[at - 1] as number)
@@ -331,25 +335,59 @@ export class VectorTable {
   #scoreRows(metric: Metric, inverse: number, rows: Uint32Array): Float32Array {
     const all = pooledArray(Float32Array, rows.length)
     for (let done = 0; done < rows.length;) {
-      const { block, count } = this.#pick(rows, done)
-      const { kernel, picks, scores } = block.region
-      // Recompute the inverse norms, which are not stored in the file. The results are bit-identical to the originals.
-      if (block === this.#staging && metric === 'COSINE') {
-        const staged = (picks[count - 1] as number) + 1
-        kernel.measure(
-          this.#kind,
-          block.address,
-          this.#stride,
-          this.#wideBytes,
-          WIDE_ADDRESS,
-          staged,
-          block.inverses,
-        )
-      }
-      this.#score(metric, inverse, block, 0, count, true)
+      const { region, count } =
+        (rows[done] as number) < this.#spilledCount
+          ? this.#scoreSpilled(metric, inverse, rows, done)
+          : this.#scoreResident(metric, inverse, rows, done)
+      const { scores } = region
       for (let index = 0; index < count; index++) all[done++] = scores[index] as number
     }
     return all
+  }
+
+  /** Scores the rows from `rows[from]` on that one read of the file returns. */
+  #scoreSpilled(metric: Metric, inverse: number, rows: Uint32Array, from: number): ScoredRows {
+    const { block, count } = this.#pick(rows, from)
+    const { region, address, inverses } = block
+    // Recompute the inverse norms, which are not stored in the file. The results are bit-identical to the originals.
+    if (metric === 'COSINE') {
+      const staged = (region.picks[count - 1] as number) + 1
+      region.kernel.measure(
+        this.#kind,
+        address,
+        this.#stride,
+        this.#wideBytes,
+        WIDE_ADDRESS,
+        staged,
+        inverses,
+      )
+    }
+    this.#score(metric, inverse, block, 0, count, true)
+    return { region, count }
+  }
+
+  /**
+   * Scores the rows from `rows[from]` on that lie in one region. Scattered rows seldom share a block, so the kernel gets the
+   * address of each. One call then covers all blocks, and can prefetch across them.
+   */
+  #scoreResident(metric: Metric, inverse: number, rows: Uint32Array, from: number): ScoredRows {
+    let block = this.#blockOf(rows[from] as number)
+    const { region } = block
+    const { picks } = region
+    const countMax = Math.min(BATCH_ROWS / 2, rows.length - from)
+    let count = 0
+    for (; count < countMax; count++) {
+      const row = rows[from + count] as number
+      if (row < block.firstRow || row >= block.firstRow + block.count) {
+        if (row < this.#spilledCount) break
+        block = this.#blockOf(row)
+        if (block.region !== region) break
+      }
+      picks[2 * count] = block.address + (row - block.firstRow) * this.#stride
+      picks[2 * count + 1] = block.inverses + (row - block.firstRow) * this.#inverseBytes
+    }
+    region.kernel.score(...this.#argumentsOf(metric, inverse, null, 0, count, true, null))
+    return { region, count }
   }
 
   /**
@@ -449,11 +487,11 @@ export class VectorTable {
     block.region.kernel.score(...this.#argumentsOf(metric, inverse, block, start, count, isPicked, null))
   }
 
-  /** `lane` is the scratch area of one call of a parallel scan, or null for a serial scan. */
+  /** `lane` is the scratch area of one call of a parallel scan, or null for a serial scan. Without a block, the picks are addresses. */
   #argumentsOf(
     metric: Metric,
     inverse: number,
-    block: RowBlock,
+    block: RowBlock | null,
     start: number,
     count: number,
     isPicked: boolean,
@@ -462,9 +500,9 @@ export class VectorTable {
     return [
       (METRICS as readonly Metric[]).indexOf(metric),
       this.#kind,
-      block.address + start * this.#stride,
-      this.#stride,
-      block.inverses + start * 4,
+      (block?.address ?? 0) + start * this.#stride,
+      block === null ? 0 : this.#stride,
+      (block?.inverses ?? 0) + start * 4,
       isPicked ? (lane?.picks.byteOffset ?? PICKS_ADDRESS) : 0,
       count,
       QUERY_ADDRESS,

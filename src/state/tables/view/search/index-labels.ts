@@ -111,24 +111,28 @@ export type ScannedRows = {
   readonly allowedCount: number
 }
 
-/** The labels of the listed or allowed rows, as a new array. */
+/** The listed or allowed rows that have a label, ascending, and the label of each. */
 export function labelsAmong(
-  labels: IndexLabels,
+  indexLabels: IndexLabels,
   { listed, allowed, allowedCount }: ScannedRows,
-): Uint32Array {
-  const { covered } = labels
-  const inverse = labelsByRow.get(labels) ?? invert(labels)
-  const found = pooledArray(Uint32Array, allowedCount)
+): { readonly rows: Uint32Array; readonly labels: Uint32Array } {
+  const { covered } = indexLabels
+  const inverse = labelsByRow.get(indexLabels) ?? invert(indexLabels)
+  const rows = pooledArray(Uint32Array, allowedCount)
+  const labels = pooledArray(Uint32Array, allowedCount)
   let length = allowedCount
-  if (listed !== null) found.set(listed)
-  else if (allowed !== null) length = collectAllowed(toWords(allowed, covered), 0, covered, found)
-  else for (let row = 0; row < length; row++) found[row] = row
+  if (listed !== null) rows.set(listed)
+  else if (allowed !== null) length = collectAllowed(toWords(allowed, covered), 0, covered, rows)
+  else for (let row = 0; row < length; row++) rows[row] = row
   let count = 0
-  for (let at = 0; at < length && (found[at] as number) < covered; at++) {
-    const label = inverse[found[at] as number] as number
-    if (label !== NO_ROW) found[count++] = label
+  for (let at = 0; at < length && (rows[at] as number) < covered; at++) {
+    const row = rows[at] as number
+    const label = inverse[row] as number
+    if (label === NO_ROW) continue
+    rows[count] = row
+    labels[count++] = label
   }
-  return found.subarray(0, count)
+  return { rows: rows.subarray(0, count), labels: labels.subarray(0, count) }
 }
 
 /** The labels of an index file, before `matchLabels` has found their rows. */

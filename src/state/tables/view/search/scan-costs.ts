@@ -21,7 +21,7 @@ export const ROW_COST = 20
 const READ_COST = 10_000
 const CHECKSUM_COST = 500
 const BYTE_COST = 0.5
-/** Smaller selections are scanned exactly. */
+/** Smaller selections get no one-bit scan, which could miss a row. */
 const CODED_ROWS_MIN = 2_048
 const CODED_COMPONENTS_MIN = 1_000_000
 /** Shorter codes exclude too few rows. */
@@ -41,7 +41,7 @@ const BYTE_SCAN_COST = 60_000
 const BYTE_ROW_COST = 60
 const BYTE_DIMENSION_COST = 0.25
 /** An 8-bit scan rescores about this many rows for each hit. */
-const BYTE_RESCORED_PER_HIT = 3
+const BYTE_RESCORED_PER_HIT = 5
 /** An 8-bit scan cannot yield, so this bounds how long it delays other reads. */
 const BYTE_SCAN_COST_MAX = 8_000_000
 /** The cost of selecting a candidate and fetching its vector from a random address, beyond that of scanning it. */
@@ -95,7 +95,7 @@ export function scanCost(segment: Segment, rows: number, field: Field): number {
   return scoring + diskShare * (reading + rows * (CHECKSUM_COST + bytes * BYTE_COST))
 }
 
-/** Whether a scan may rank the rows by codes first. docs/guide/search.md promises that all other scans are exact. */
+/** Whether a scan may rank the rows by one-bit codes first. docs/guide/search.md promises that all other scans are exact. */
 function mayUseCodes(
   rows: number,
   { field: { dimension }, limit, expansion, isDefaultExpansion = false, codeBuilder }: ScanRequest,
@@ -117,14 +117,19 @@ function rescoringCost(segment: Segment, rows: number, field: Field): number {
 
 /** The cost of scanning the 8-bit codes of `rows` rows in the segment's index. Infinite if an exact scan is preferable. */
 export function byteScanCost(segment: Segment, rows: number, request: ScanRequest): number {
-  const { field, limit } = request
+  const { field, limit, codeBuilder } = request
+  if (codeBuilder === undefined || field.dimension < CODE_DIMENSION_MIN) return Number.POSITIVE_INFINITY
   const cost =
     BYTE_SCAN_COST +
     rows * (BYTE_ROW_COST + BYTE_DIMENSION_COST * field.dimension) +
     rescoringCost(segment, BYTE_RESCORED_PER_HIT * limit, field)
-  const isUseful =
-    mayUseCodes(rows, request) && cost < Math.min(BYTE_SCAN_COST_MAX, sparseScanCost(segment, rows, field))
+  const isUseful = cost < Math.min(BYTE_SCAN_COST_MAX, sparseScanCost(segment, rows, field))
   return isUseful ? cost : Number.POSITIVE_INFINITY
+}
+
+/** An 8-bit scan that would rescore more rows than this leaves them to another scan, which can yield. */
+export function byteRescoredMax({ limit }: ScanRequest): number {
+  return CODED_ROWS_MIN + BYTE_RESCORED_PER_HIT * limit
 }
 
 /**

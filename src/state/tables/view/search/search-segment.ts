@@ -6,11 +6,12 @@
  * cheaper. The estimates depend only on the request, the rows and the kernel, never on a clock, so the choice is deterministic.
  */
 
+import { pooledArray } from '../../../../base/pooled-array.ts'
 import { hasBit } from '../../bitmap.ts'
 import { scanCodes } from '../../distance/code-scan.ts'
 import type { Bounds, Hits, Metric } from '../../distance/metric.ts'
 import { isLargerCloser } from '../../distance/metric.ts'
-import type { RowOrder } from '../../distance/ranking.ts'
+import { Ranking, type RowOrder } from '../../distance/ranking.ts'
 import type { VectorTable } from '../../distance/vector-table.ts'
 import { type Field, vectorBytes } from '../../schema.ts'
 import type { Task } from '../../task.ts'
@@ -20,6 +21,7 @@ import { bitsOfRows } from '../index-lookup.ts'
 import type { Segment } from '../segment.ts'
 import type { ScannedRows } from './index-labels.ts'
 import {
+  byteRescoredMax,
   byteScanCost,
   CANDIDATE_FACTOR,
   isScanCheaper,
@@ -62,8 +64,14 @@ export type Proposal = {
   readonly covered: number
   /** Rows below `covered` that the index lacks, so that every search must score them. */
   readonly skipped?: Uint32Array
-  /** No row that an 8-bit scan has omitted has a better score than this. */
-  readonly boundary?: number | null
+}
+
+/** The result of an 8-bit scan. `rows` are those of the scanned rows that the index has, ascending. */
+export type ComparedRows = Required<Proposal> & {
+  /** For each row, the distance between its code and the query's. */
+  readonly distances: Float32Array
+  /** A row at a larger distance than this has a worse exact score than `score`. */
+  readonly distanceMaxFor: (score: number) => number
 }
 
 export type Proposer = {
@@ -85,10 +93,10 @@ export type Proposer = {
 }
 
 /**
- * Proposes the `limit` nearest of the listed or allowed rows and a few more, by their 8-bit codes. Returns null if the codes cannot
- * tell them from many others. A scanner is valid only until the search yields.
+ * Compares the query with the 8-bit codes of the listed or allowed rows. Returns null if the index cannot do that now.
+ * A scanner is valid only until the search yields.
  */
-export type ByteScanner = (vector: Uint8Array, limit: number, among: ScannedRows) => Proposal | null
+export type ByteScanner = (vector: Uint8Array, among: ScannedRows) => ComparedRows | null
 
 /** The arguments of a call of `Proposer.propose`. */
 export type Lookup = {
@@ -113,6 +121,8 @@ const ALLOWED_PER_EXPANSION = 1 / 8
  */
 const RESCORED_SURPLUS_MIN = 10
 const RESCORED_PER_EXPANSION = 1 / 4
+/** An outlier has a clipped code and seems nearer than it is, so an 8-bit scan derives its bound from more rows than it needs. */
+const PROBED_PER_HIT = 2
 /** The vector bytes that a scan scores per step. */
 const STEP_BYTES = 16 * 1024 * 1024
 /** Each step ranks its rows separately, which is cheap only if they far outnumber the hits. */
@@ -169,7 +179,10 @@ export function* searchSegment(
   return hits
 }
 
-/** Scans the index's 8-bit codes. Returns null if another scan costs less, or the index declines the query. */
+/**
+ * Scans the index's 8-bit codes, and scores only the rows whose codes are near enough to be hits. The result equals that of an
+ * exact scan. Returns null if another scan costs less, or if the codes exclude too few rows.
+ */
 function searchBytes(
   table: VectorTable,
   searched: SearchedSegment,
@@ -182,18 +195,40 @@ function searchBytes(
   const cost = byteCostOf(searched, request, proposer)
   if (cost === Number.POSITIVE_INFINITY || planCodeScan(segment, allowedCount, request, cost) !== null)
     return null
-  const proposal = proposer.scannerOf?.(number, field, metric)?.(vector, limit, searched) ?? null
-  if (proposal === null) return null
-  const { rows, covered, skipped, boundary = null } = proposal
-  const near = table.nearestAmong(rows, metric, vector, limit, null, compareRows)
-  // Outliers have clipped codes and seem nearer than they are, so they can displace the true hits.
-  const last = near.scores.at(-1) as number
-  if (boundary !== null && (isLargerCloser(metric) ? last < boundary : last > boundary)) return null
-  if (trace !== undefined) trace.rowsRescored += rows.length
-  if (skipped === undefined) return { near, covered }
+  const compared = proposer.scannerOf?.(number, field, metric)?.(vector, searched) ?? null
+  if (compared === null) return null
+  const candidates = possibleHits(table, compared, vector, request)
+  if (candidates.length > byteRescoredMax(request)) return null
+  if (trace !== undefined) trace.rowsRescored += candidates.length
+  const { covered, skipped } = compared
+  const near = table.nearestAmong(candidates, metric, vector, limit, null, compareRows)
+  if (skipped.length === 0) return { near, covered }
   const bits = listed === null ? allowed : bitsOfRows(listed, count)
   const others = table.nearestAmong(skipped, metric, vector, limit, bits, compareRows)
   return { near: mergeTwo(near, others, metric, limit, compareRows), covered }
+}
+
+/**
+ * Searches the few rows with the nearest codes. The hits among all rows are at least as good as the last hit among those, so only
+ * the rows whose codes allow its score remain.
+ */
+function possibleHits(
+  table: VectorTable,
+  { rows, distances, distanceMaxFor }: ComparedRows,
+  vector: Uint8Array,
+  { metric, limit }: SearchRequest,
+): Uint32Array {
+  const ranking = new Ranking('L2', PROBED_PER_HIT * limit, rows.length, null)
+  ranking.offer(distances, rows.length, 0, rows)
+  const worst = table.nearestAmong(ranking.finish().rows, metric, vector, limit, null).scores[limit - 1]
+  if (worst === undefined) return rows
+  const distanceMax = distanceMaxFor(worst)
+  const candidates: number[] = []
+  for (let at = 0; at < rows.length; at++)
+    if ((distances[at] as number) <= distanceMax) candidates.push(rows[at] as number)
+  const found = pooledArray(Uint32Array, candidates.length)
+  found.set(candidates)
+  return found
 }
 
 /** As `byteScanCost`, but also infinite if the segment has no codes to scan. */
