@@ -66,6 +66,22 @@ test('every field of a forwarded read round-trips through a slot', () => {
   assert.deepEqual(slots.readRequest(0, () => {}).request, request)
 })
 
+test('an answered read round-trips through a slot, with the plan of a slow scan if it has one', () => {
+  const slots = new ReadSlots()
+  const answered = {
+    kind: 'answered',
+    result: '\0\xff',
+    shapeKey: 'search',
+    count: 2,
+    rowsExamined: 3,
+  } as const
+  const plan = { access: 'scan', indexes: [], rowsExamined: 3, unindexed: ['a'], fields: ['a'] } as const
+  for (const reply of [{ ...answered, plan }, answered]) {
+    assert(slots.writeReply(1, reply))
+    assert.deepEqual(slots.readReply(1), reply)
+  }
+})
+
 test('hits and rows round-trip through a slot and stay valid after its reuse, and oversized results are rejected', () => {
   const slots = new ReadSlots()
   const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })

@@ -413,7 +413,8 @@ export class ViewHost {
       const plan = request.explain
         ? trace.plan
         : trace.slowPlan(reply.kind === 'rows' ? reply.rows.count : undefined)
-      return plan === null ? (encodeReply?.(reply) ?? reply) : { ...reply, plan }
+      const encoded = encodeReply?.(reply) ?? reply
+      return plan === null ? encoded : { ...encoded, plan }
     } catch (error) {
       if (hosted.view.isCorrupt && isCorruption(error))
         return { kind: 'failed', message: 'a spill file is corrupt' }

@@ -123,6 +123,14 @@ export function decodeByteString(input: ByteString, budget = Number.POSITIVE_INF
   return spareDecoder.decodeCopy(input, budget)
 }
 
+let pooledDecoder: Decoder | undefined
+
+/** Decodes a read that another thread has forwarded, of at most 64 KiB. Its typed arrays may share their buffer, so they must not outlive the read. */
+export function decodeForwarded(input: ByteString): unknown {
+  pooledDecoder ??= new Decoder(Buffer.alloc(SPARE_BYTES_MAX), { isPooled: true })
+  return pooledDecoder.decodeCopy(input, Number.POSITIVE_INFINITY)
+}
+
 export class Encoder {
   bytes: Buffer
   at = 0
