@@ -168,7 +168,7 @@ test('names can have hyphens, and the values of a form are converted', async () 
   await renamed.update({ ...query, update: { zip: '1' } })
   expect(
     await renamed.findMany({ ...query, select: ['zip'], sortBy: { field: 'shoe-size', direction: 'asc' } }),
-  ).toEqual([{ id: user.id, zip: '1' }])
+  ).toEqual([{ zip: '1' }])
   expect(await count('app_session', { user_id: user.id })).toBe(1)
   await renamed.delete(query)
   expect([await count('app_user'), await count('app_session')]).toEqual([0, 0])

@@ -146,7 +146,7 @@ async function checkWrites(auth, { id, createdAt }) {
       sortBy: { field: 'createdAt', direction: 'desc' },
       select: ['createdAt'],
     }),
-  ).toEqual([{ id, createdAt }])
+  ).toEqual([{ createdAt }])
   await adapter.delete({ model: 'user', where })
   expect(
     await Promise.all(['session', 'account', 'twoFactor'].map((model) => adapter.count({ model }))),

@@ -14,7 +14,7 @@ const USERS = {
 
 test.each(
   Object.entries({
-    single: (users, values) => users.insert([{ id: 1, ...values }]),
+    single: (users, values) => users.insert([{ id: 1, ...values }], { onConflict: 'replace' }),
     commit: async (users, values) => db.atomic().updateRows(users, [1], values).commit(),
     transaction: (users, values) => db.transaction((tx) => tx.table(users).upsert([{ id: 1, ...values }])),
     backfill: (users, values) =>
