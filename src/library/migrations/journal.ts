@@ -208,7 +208,16 @@ export class Journal {
       await tx.table(name).upsert([{ ...key, value: '', count: 0 }])
       await callback(tx)
     }
-    return this.#db.transaction(commit, { signal })
+    try {
+      await this.#db.transaction(commit, { signal })
+    } catch (error) {
+      const isCrossShard = error instanceof HoldfastError && error.code === 'crossShard'
+      if (!isCrossShard || !error.message.includes(`unsharded table '${name}'`)) throw error
+      // The refusal names the journal, which the step's author has never used.
+      const message = "a step's transaction on a sharded table must name its tenant"
+      const hint = "Pass it as an option: transaction(callback, { tenant: 'acme' })."
+      throw new HoldfastError({ code: 'crossShard', message, hint }, { cause: error })
+    }
   }
 
   async #journalFor(tenant: unknown, hashTag: string | undefined): Promise<{ readonly name: string }> {

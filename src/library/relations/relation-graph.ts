@@ -121,7 +121,7 @@ function onDeleteError(enforced: readonly (readonly [Relation, string])[]): Erro
     ([child, own]) => `\n  '${child}': references: [${[...new Set(own.map(({ text }) => text))].join(', ')}]`,
   )
   return invalidArgument(
-    `a relation only reads, and takes no onDelete; remove it, and declare the rules in the options of db.tables.create(), so that the node enforces them for every writer:${lines.join('')}`,
+    `a relation only reads, and takes no onDelete; remove it, and declare these rules so that the node enforces them for every writer. Add them to the options of db.tables.create() if that runs at every start, and otherwise pass each to db.tables.addReference() in a new migration step:${lines.join('')}`,
   )
 }
 
