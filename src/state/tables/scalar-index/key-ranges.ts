@@ -226,7 +226,13 @@ function numberRange(low: number | bigint, high: number | bigint, prefix: string
 }
 
 function memberRanges({ form, set }: Of<'wideMember'>, prefix: string): KeyRange[] {
-  return points([...wideValuesOf(set, form)].map((value) => prefix + numberKey(value)))
+  // The members are distinct, and sorting them as numbers costs much less than sorting their keys.
+  const ranges: KeyRange[] = []
+  for (const value of wideValuesOf(set, form).sort()) {
+    const low = prefix + numberKey(value)
+    ranges.push({ low, high: after(low) })
+  }
+  return ranges
 }
 
 function itemKeys({ kind, members }: Of<'contains' | 'jsonContains'>): string[] {
