@@ -54,9 +54,10 @@ const COLUMNS: Readonly<Record<Exclude<FieldType, `${string}?`>, Column>> = {
   ),
   number: NUMBER,
   boolean: BOOLEAN,
-  date: scalar(DataType.timestamptz, 'a Date or an ISO 8601 string', (value) =>
-    typeof value === 'string' && !Number.isNaN(Date.parse(value)) ? new Date(value) : undefined,
-  ),
+  date: scalar(DataType.timestamptz, 'a Date or an ISO 8601 string', (value) => {
+    const timeMs = typeof value === 'string' ? Date.parse(value) : Number.NaN
+    return Number.isNaN(timeMs) ? undefined : new Date(timeMs)
+  }),
   json: scalar(DataType.json, 'JSON', (value) => value),
   bytes: checked(DataType.bytes, 'a Uint8Array', isUint8Array),
   'string[]': arrayOf(STRING),

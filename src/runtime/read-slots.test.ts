@@ -104,3 +104,17 @@ test('hits and rows round-trip through a slot and stay valid after its reuse, an
   assert.equal(slots.writeReply(1, replyOf(6_000)), false)
   assert.equal(slots.writeReply(1, { kind: 'refused', message: 'no' }), false)
 })
+
+test('grouped counts round-trip through a slot, unless they are too many', () => {
+  const slots = new ReadSlots()
+  const values = [null, true, 0.5, 2n ** 62n, 'é\u{1F600}']
+  const reply: ViewReply = {
+    kind: 'groups',
+    groups: values.map((value, at) => [value, at]),
+    rowsExamined: 10,
+  }
+  assert(slots.writeReply(3, reply))
+  assert.deepEqual(slots.readReply(3), reply)
+  const groups = Array.from({ length: 10_000 }, (_, value) => [value, 1] as const)
+  assert.equal(slots.writeReply(3, { kind: 'groups', groups }), false)
+})

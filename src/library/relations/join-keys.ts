@@ -10,20 +10,29 @@ const BRANCHES_MAX = 128
 
 /** Equal keys have equal texts, also if one table declares an integer and the other a bigint. */
 export function textOf(key: JoinKey): string | null {
-  if (key.includes(null)) return null
-  const parts = key.map((value) => String(isDate(value) ? value.getTime() : value))
-  return parts.length === 1 ? (parts[0] as string) : JSON.stringify(parts)
+  if (key.length === 1) return textOfValue(key[0])
+  return key.includes(null) ? null : JSON.stringify(key.map(textOfValue))
+}
+
+function textOfValue(value: unknown): string | null {
+  // `isDate` is a native call, which costs more than the rest.
+  const scalar: unknown = typeof value === 'object' && isDate(value) ? value.getTime() : value
+  return value === null ? null : String(scalar)
 }
 
 export function textIn(row: Row, fields: readonly string[]): string | null {
-  return textOf(fields.map((field) => row[field]))
+  return fields.length === 1 ? textOfValue(row[fields[0] as string]) : textOf(keyIn(row, fields))
+}
+
+function keyIn(row: Row, fields: readonly string[]): JoinKey {
+  return fields.length === 1 ? [row[fields[0] as string]] : fields.map((field) => row[field])
 }
 
 /** The distinct keys of `rows`, except those with a null. */
 export function keysOf(rows: readonly Row[], fields: readonly string[]): JoinKey[] {
   const keys = new Map<string | null, JoinKey>()
   for (const row of rows) {
-    const key = fields.map((field) => row[field])
+    const key = keyIn(row, fields)
     keys.set(textOf(key), key)
   }
   keys.delete(null)

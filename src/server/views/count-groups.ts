@@ -24,7 +24,7 @@ export function* countGroups(
       lookup === null ? rowsIn(yield* read.scan(number), count) : yield* read.listRows(lookup, number)
     for (const batch of segment.batchesOf([field.id], rows)) {
       const stored = valuesOf(field, path, segment.gather(field, batch))
-      for (const value of stored.flatMap((one) => (Array.isArray(one) ? [...new Set<unknown>(one)] : one))) {
+      for (const value of stored.some(Array.isArray) ? stored.flatMap(distinctItems) : stored) {
         if (typeof value === 'object' && value !== null)
           return refusal('cannot group by a JSON object or a nested list; name one of its keys')
         const known = counts.get(value as ScalarValue) ?? 0
@@ -42,6 +42,10 @@ export function* countGroups(
     }
   }
   return { kind: 'groups', groups: [...counts] }
+}
+
+function distinctItems(value: unknown): unknown {
+  return Array.isArray(value) ? [...new Set<unknown>(value)] : value
 }
 
 function rowsIn(bits: Uint8Array | null, count: number): Uint32Array {
