@@ -178,3 +178,29 @@ test('reads that start together reach an idle worker in one message', async ({ m
     await rm(directory, { recursive: true })
   }
 })
+
+test('a pin and its end travel with the next message to the worker', async ({ mock }) => {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
+  try {
+    const fields = [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })]
+    views.open(SHARD, { schema: { fields }, graphs: [], lifeSeconds: null })
+    await views.settled()
+    mock.timers.enable({ apis: ['setTimeout'] })
+    const post = mock.method(Worker.prototype, 'postMessage')
+    const snapshot = { id: 'a', step: 'read', database: '', name: '', fingerprint: '' } as const
+    const read = async () => (await views.ask(SHARD, { kind: 'count', choice: where(''), snapshot }, 0)).kind
+    views.pin('a', [])
+    await new Promise(setImmediate)
+    assert.deepEqual([await read(), post.mock.callCount()], ['count', 1])
+    views.unpin('a')
+    await new Promise(setImmediate)
+    assert.equal(post.mock.callCount(), 1)
+    // Without another message, the timer sends it.
+    mock.timers.runAll()
+    assert.deepEqual([post.mock.callCount(), await read()], [2, 'refused'])
+  } finally {
+    await views.end()
+    await rm(directory, { recursive: true })
+  }
+})
