@@ -169,8 +169,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'transactions-snapshot-uses-current-keys',
     'a snapshot does not use the current positions of primary keys',
     'src/state/tables/view/shard-read.ts',
-    'pinned === undefined ? sources.placesOf(keys) : null',
-    'sources.placesOf(keys)',
+    'pinned.length === segments.length &&',
+    'true ||',
   ),
   bug(
     'rows-update-erases-new-field',

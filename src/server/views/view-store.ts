@@ -24,7 +24,7 @@ import { gatherResult, NeedsMemory } from '../../state/tables/view/result-size.t
 import { withKeyOrder } from '../../state/tables/view/row-order.ts'
 import { rowOf, segmentOf } from '../../state/tables/view/row-places.ts'
 import type { Segment } from '../../state/tables/view/segment.ts'
-import type { PinnedChoice, ShardRead } from '../../state/tables/view/shard-read.ts'
+import { isUnchanged, type PinnedChoice, type ShardRead } from '../../state/tables/view/shard-read.ts'
 import type { Hosted } from './answer-request.ts'
 import { preparedLookup, prepareLookup } from './prepared-lookups.ts'
 import type { SlowScan } from './view-messages.ts'
@@ -90,8 +90,8 @@ export class ViewStore implements RowStore {
   *get(keys: readonly Key[], wanted: readonly number[]): Task<RowVersion[]> {
     const { table } = this
     const { view } = this.#hosted
-    if (this.#pinned !== undefined) {
-      // A snapshot does not include the hash table of the primary keys, so it finds them in their ordered index.
+    if (this.#pinned !== undefined && !isUnchanged(this.#pinned, view.segments)) {
+      // The hash table of the primary keys is ahead of the snapshot, so find them in their ordered index.
       const filter: RowFilter = {
         expression: `${table.key.name} in {ids}`,
         values: [['ids', keys]],

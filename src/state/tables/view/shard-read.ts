@@ -39,6 +39,20 @@ const POSTINGS_SHARE_MAX = 1 / 32
 /** Looking up one value costs about as much as scanning this many rows. */
 const LOOKUP_COST_ROWS = 64
 
+/**
+ * Whether the view still has exactly the rows of `pinned`, so that its hash table of primary keys applies to them. A segment's rows
+ * are only appended and deleted, so every write changes one of its two counts.
+ */
+export function isUnchanged(pinned: readonly SegmentSnapshot[], segments: readonly Segment[]): boolean {
+  return (
+    pinned.length === segments.length &&
+    pinned.every(
+      ({ segment, count, aliveCount }, at) =>
+        segment === segments[at] && count === segment.count && aliveCount === segment.aliveCount,
+    )
+  )
+}
+
 export class ShardRead {
   readonly schema: Schema
   readonly keyField: Field
@@ -79,7 +93,8 @@ export class ShardRead {
           indexes: this.indexes,
           columnOf: (target) => this.columnOf(target),
           wantIndex: (column, use) => this.wantIndex(column, use),
-          placesOf: (keys) => (pinned === undefined ? sources.placesOf(keys) : null),
+          placesOf: (keys) =>
+            pinned === undefined || isUnchanged(pinned, sources.segments) ? sources.placesOf(keys) : null,
         }),
       )
     this.snapshots = pinned ?? segments.map((segment) => segment.openSnapshot())
