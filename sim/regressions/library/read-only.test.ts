@@ -2,11 +2,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database, ReadOnlyTransaction } from '../../../src/api/api.ts'
+import { RemoteTransport } from '../../../src/library/remote/remote-transport.ts'
 import { Group } from '../../../src/replica/group/group.ts'
 import { StateStore } from '../../../src/replica/state/state-store.ts'
 import { LoadQueue } from '../../../src/server/tables/feeds/load-queue.ts'
+import { ReadSnapshots } from '../../../src/server/tables/read-snapshots.ts'
 import { ViewPins } from '../../../src/server/views/view-pins.ts'
 import { encodeScope, NO_PEER } from '../../../src/state/keys/slots/scope.ts'
+import { ScalarIndex } from '../../../src/state/tables/scalar-index/scalar-index.ts'
 import { runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
@@ -176,4 +179,90 @@ test('a snapshot refuses a shard that its group did not serve when it began', ({
       countAfter(db, 'first', () => {}),
       expired(/moved/),
     )
+  }))
+
+test('the call that opens a snapshot answers the first read, unless that is long or large', ({ mock }) =>
+  runConnected({ seed: 'first read', nodes: 1, node }, async ({ connect }) => {
+    const calls = mock.method(RemoteTransport.prototype, 'call')
+    const db = await connect()
+    const rows = await db.tables.create('first', { schema: { n: 'integer', body: 'string' } })
+    const ids = Array.from({ length: 4_000 }, (_, id) => id)
+    await rows.insert(ids.map((id) => ({ id, n: id, body: 'x'.repeat(100) })))
+    const run = async (read: (table: Pick<typeof rows, 'get' | 'count' | 'countBy'>) => Promise<unknown>) => {
+      calls.mock.resetCalls()
+      const result = await db.transaction((tx) => read(tx.table(rows)), { readOnly: true })
+      return [result, calls.mock.calls.filter(({ arguments: [operation] }) => operation === 'readAt').length]
+    }
+    assert.deepEqual(await run((table) => table.get([7], { fields: ['n'] })), [[{ id: 7, n: 7 }], 0])
+    assert.deepEqual(await run((table) => table.count({ where: { id: -1 } })), [0, 0])
+    assert.deepEqual(await run((table) => table.countBy('n', { where: { id: 7 } })), [
+      [{ value: 7, count: 1 }],
+      0,
+    ])
+    assert.deepEqual(await run(async (table) => (await table.get(ids.slice(0, 1_000))).length), [1_000, 1])
+    // A scan with this many conditions takes more steps than a brief read may.
+    const or = ids.slice(0, 50).map((id) => ({ body: { contains: String(id) } }))
+    assert.deepEqual(await run((table) => table.count({ where: { or } })), [0, 1])
+  }))
+
+test('if a peer opens the snapshot, the first read takes a second call', ({ mock }) =>
+  runConnected({ seed: 'other holder', nodes: 3, node }, async ({ connect, wait }) => {
+    const calls = mock.method(RemoteTransport.prototype, 'call')
+    const db = await connect()
+    const rows = await db.tables.create('first', COUNTERS)
+    await rows.insert([{ id: 1, n: 5 }])
+    await wait(1_000)
+    // The gateway's own replica declines to open it.
+    mock.method(ReadSnapshots.prototype, 'serve', async () => null, { times: 1 })
+    calls.mock.resetCalls()
+    const groups = await db.transaction((tx) => tx.table(rows).countBy('n'), { readOnly: true })
+    assert.deepEqual(groups, [{ value: 5, count: 1 }])
+    assert.deepEqual(
+      calls.mock.calls.slice(0, 2).map(({ arguments: [operation] }) => operation),
+      ['openRead', 'readAt'],
+    )
+  }))
+
+test('a first read that fails leaves no snapshot open', ({ mock }) =>
+  runConnected({ seed: 'failed read', nodes: 1, node }, async ({ connect, wait }) => {
+    const db = await connect()
+    const rows = await db.tables.create('first', COUNTERS)
+    const [pin, unpin] = [mock.method(ViewPins.prototype, 'pin'), mock.method(ViewPins.prototype, 'unpin')]
+    for (const options of [{ limit: 0 }, { limits: 1 }])
+      await assert.rejects(
+        db.transaction((tx) => tx.table(rows).query(options), { readOnly: true }),
+        { code: 'parameterInvalid' },
+      )
+    await wait(100)
+    assert.deepEqual([pin.mock.callCount(), unpin.mock.callCount()], [2, 2])
+  }))
+
+test('a snapshot finds primary keys in their hash table until its table is written', ({ mock }) =>
+  runConnected({ seed: 'keys', nodes: 1, node }, async ({ connect }) => {
+    const db = await connect()
+    const rows = await db.tables.create('first', COUNTERS)
+    await rows.insert(Array.from({ length: 100 }, (_, id) => ({ id, n: 0 })))
+    const searches = mock.method(ScalarIndex.prototype, 'partsFor')
+    const ids = [1, 2, 100]
+    for (const write of [
+      () => rows.insert([{ id: 100, n: 0 }]),
+      () => rows.delete([1]),
+      () => rows.update([2], { n: 1 }),
+    ]) {
+      const expected = await rows.get(ids)
+      const check = async (tx: ReadOnlyTransaction, searchCount: number): Promise<void> => {
+        searches.mock.resetCalls()
+        assert.deepEqual(await tx.table(rows).get(ids), expected)
+        assert.deepEqual(await tx.table(rows).query({ where: { id: { in: ids } } }), expected)
+        assert.equal(searches.mock.callCount(), searchCount)
+      }
+      await db.transaction(
+        async (tx) => {
+          await check(tx, 0)
+          await write()
+          await check(tx, 2)
+        },
+        { readOnly: true },
+      )
+    }
   }))

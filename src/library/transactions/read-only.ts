@@ -2,7 +2,7 @@
 import type { ReadOnlyTransaction } from '../../api/api.ts'
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import type { ReadToken } from '../../api/operations/reads/read-only-operations.ts'
+import type { OpenedRead, ReadToken } from '../../api/operations/reads/read-only-operations.ts'
 import type { CallOperation } from '../../api/operations/table.ts'
 import type { TransactionOptions } from '../../api/transaction-types.ts'
 import { abortable, takeSignal, unlessAborted } from '../abortable.ts'
@@ -12,6 +12,11 @@ import type { HandleTransport } from '../handle-policy.ts'
 import { createCollection, declaredFields } from '../tables/collections.ts'
 
 const READS: readonly string[] = ['get', 'query', 'page', 'scan', 'count', 'countBy', 'aggregate']
+/** The type of `tx` omits these, but JavaScript callers need an explanation. */
+const REFUSED = {
+  keys: new Proxy({}, { get: () => refuse }),
+  ...Object.fromEntries(['command', 'enqueue', 'enqueueBatch', 'complete'].map((name) => [name, refuse])),
+}
 
 export async function runReadOnly(
   transport: HandleTransport,
@@ -22,26 +27,33 @@ export async function runReadOnly(
   const signal = either(outer, deadline?.signal)
   let token: Promise<ReadToken | null> | undefined
   let hasEnded = false
-  const open = async (name: string, operation: 'get', args: unknown[]): Promise<ReadToken | null> => {
+  /** The result is null unless this read has opened the snapshot, and the node has answered it too. */
+  const open = async (name: string, operation: 'get', args: unknown[]): Promise<OpenedRead | null> => {
     if (hasEnded)
       throw new HoldfastError({
         code: 'closed',
         message: 'the transaction has ended; await every call on tx inside its callback',
       })
-    const begin = (): Promise<ReadToken | null> => transport.call('openRead', name, operation, args)
+    let first: OpenedRead | null = null
+    const begin = async (): Promise<ReadToken | null> => {
+      first = await transport.call('openRead', name, operation, args)
+      return first && first[0]
+    }
     // All reads share the first snapshot that opens. If an earlier read failed to open one, try again, because its
     // error may concern only its own collection.
     token = token?.then((opened) => opened ?? begin(), begin) ?? begin()
-    return token
+    const opened = await token
+    return first ?? (opened && [opened, null])
   }
   const call = async (operation: 'get', name: string, ...given: unknown[]): Promise<unknown> => {
     if (!READS.includes(operation)) refuse()
-    const reader = abortable(transport, { signal: either(takeSignal(given), signal) })
+    const options = { signal: either(takeSignal(given), signal) }
     const args = copyOf(given) as unknown[]
     const opened = await open(name, operation, args)
-    return opened === null
-      ? reader.call(operation, name, ...(args as [never]))
-      : reader.call('readAt', opened, operation, name, args)
+    options.signal?.throwIfAborted()
+    const reader = abortable(transport, options)
+    if (opened === null) return reader.call(operation, name, ...(args as [never]))
+    return opened[1] ?? reader.call('readAt', opened[0], operation, name, args)
   }
   const table = (handle: string): unknown => {
     const caller = { policy: transport.policy, call: call as CallOperation }
@@ -55,13 +67,7 @@ export async function runReadOnly(
       }) ?? plain
     )
   }
-  const tx = {
-    attempt: 1,
-    table,
-    // The type omits these, but JavaScript callers need an explanation.
-    keys: new Proxy({}, { get: () => refuse }),
-    ...Object.fromEntries(['command', 'enqueue', 'enqueueBatch', 'complete'].map((name) => [name, refuse])),
-  } as unknown as ReadOnlyTransaction
+  const tx = { attempt: 1, table, ...REFUSED } as unknown as ReadOnlyTransaction
   const expire = (): void =>
     deadline?.abort(
       new HoldfastError({

@@ -205,6 +205,7 @@ export class ShardReader {
   }
 
   async #askHolder(read: ShardRead): Promise<ViewReply> {
+    if (read.request.isBrief) return (await this.#askHere(read)) ?? DECLINED
     const { clock } = this.#sources
     const untilMs = clock.monotonicMs() + (read.request.snapshot?.step === 'read' ? HOLDER_TIMEOUT_MS : 0)
     for (; !this.#isStopped; await sleep(clock, PAUSE_MS)) {

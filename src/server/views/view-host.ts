@@ -366,24 +366,26 @@ export class ViewHost {
    * `sinceSeconds`. Long reads call `checkCancelled` regularly; it throws to stop them.
    */
   read(read: Read, prepared?: Prepared): Task<ViewReply> {
+    const task = this.#taskOf(read, prepared)
+    if (!read.request.isBrief) return task
+    const { monotonicMs } = this
+    return withinBudget(
+      task,
+      { stepsMax: BRIEF_STEPS_MAX, workMsMax: BRIEF_WORK_MS_MAX, monotonicMs },
+      DECLINED,
+    )
+  }
+
+  #taskOf(read: Read, prepared?: Prepared): Task<ViewReply> {
     const { shard, request } = read
-    if (request.snapshot === undefined) {
-      const task =
-        request.kind === 'program'
-          ? runProgram(request, this.#shards, read.checkCancelled)
-          : request.kind === 'round'
-            ? runRound(request, this.#shards, read.checkCancelled, this.monotonicMs)
-            : request.kind === 'forwarded'
-              ? runForwarded(request, this.planner, this.#shards, read.checkCancelled)
-              : this.#read(read, prepared)
-      if (!request.isBrief) return task
-      const { monotonicMs } = this
-      return withinBudget(
-        task,
-        { stepsMax: BRIEF_STEPS_MAX, workMsMax: BRIEF_WORK_MS_MAX, monotonicMs },
-        DECLINED,
-      )
-    }
+    if (request.snapshot === undefined)
+      return request.kind === 'program'
+        ? runProgram(request, this.#shards, read.checkCancelled)
+        : request.kind === 'round'
+          ? runRound(request, this.#shards, read.checkCancelled, this.monotonicMs)
+          : request.kind === 'forwarded'
+            ? runForwarded(request, this.planner, this.#shards, read.checkCancelled)
+            : this.#read(read, prepared)
     return this.pins.read(request.snapshot.id, shard, this.#shards.get(shard)?.view, (pinned) =>
       request.kind === 'forwarded'
         ? runForwarded(request, this.planner, this.#shards, read.checkCancelled, pinned)

@@ -196,7 +196,7 @@ async function copyGroups(
   for (const first of remaining) {
     if (first !== local[0]) warn('the following tables are read at a later moment')
     const opened = await orOtherGroup(call('openRead', first.collection))
-    const token = opened && ({ ...opened, expectsGroups: true } as const)
+    const token = opened && ({ ...opened[0], expectsGroups: true } as const)
     for (const source of remaining) {
       if (
         token === null ||

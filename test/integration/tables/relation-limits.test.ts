@@ -125,7 +125,7 @@ async function testSizes(t: TestContext, { db, calls, posts, comments }: Fixture
     assert.deepEqual(sent.splice(0), ['get'])
     for (const limit of [2, 800]) {
       await posts.query({ limit, with: { comments: { limit: 3 }, _count: { comments: true } } })
-      assert.deepEqual(sent.splice(0), ['openRead', 'readAt', 'readAt'])
+      assert.deepEqual(sent.splice(0), ['openRead', 'readAt'])
     }
   })
 

@@ -4,10 +4,12 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { randomHex } from '../../../env/random.ts'
 import { fingerprintOf } from '../../../server/tables/read-snapshots.ts'
+import { BriefReader, NOT_BRIEF } from '../../../server/tables/service/brief-reads.ts'
 import {
   type Call,
   databaseOf,
   describedCollection,
+  type OfCollection,
   readSignal,
 } from '../../../server/tables/service/call.ts'
 import { requireLoaded } from '../../../server/tables/service/read-rows.ts'
@@ -26,7 +28,7 @@ import { cellsIn } from '../../../state/tables/values/cells.ts'
 import { invalidArgument } from '../../arguments.ts'
 import type { OperationContext } from '../context.ts'
 import { type RowOperations, rowOperations } from '../row-operations.ts'
-import type { ServiceClient } from '../service-client.ts'
+import type { ReadClient, ServiceClient } from '../service-client.ts'
 import { valuesOfRead } from './read-options.ts'
 
 const ALL_ROWS = { expression: '', values: new Map(), partitions: null }
@@ -41,13 +43,19 @@ export type ReadToken = {
   readonly shardValue?: string
 }
 
+/** `result` is that of the first read, or null if the client must send that read with `readAt`. */
+export type OpenedRead = readonly [token: ReadToken, result: unknown]
+
 export type ReadOnlyOperations = {
-  /** Takes a snapshot of all collections in the group of the first read. Null if that read of a sharded table can match no row. */
+  /**
+   * Takes a snapshot of all collections in the group of the first read, and runs that read if it is given and brief. Null if that
+   * read of a sharded table can match no row.
+   */
   openRead(
     name: string,
     operation?: keyof RowOperations,
     args?: readonly unknown[],
-  ): Promise<ReadToken | null>
+  ): Promise<OpenedRead | null>
   /** `args` are those of `operation` after the name. */
   readAt(
     token: ReadToken,
@@ -59,13 +67,14 @@ export type ReadOnlyOperations = {
 }
 
 export function readOnlyOperations({ collections: caller }: OperationContext): ReadOnlyOperations {
+  const { forwardsReads } = caller
   return {
-    openRead: (name, operation = 'count', args = [{}]) =>
+    openRead: (name, operation, args = [{}]) =>
       caller.run('Query', name, async (call, target) => {
         const collection = await describedCollection(call, target)
         requireLoaded(collection)
         if (!Array.isArray(args)) throw invalidArgument('the arguments of a read must be an array')
-        const shardValues = valuesOfRead(collection.schema, operation, args)
+        const shardValues = valuesOfRead(collection.schema, operation ?? 'count', args)
         const error = crossShardError([{ collection, shardValues }])
         if (error !== null) throw error
         if (shardValues?.length === 0) return null
@@ -76,7 +85,19 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
           ...(shardValues && { shardValue: shardValues[0] as string }),
         }
         await control(call, token, 'open')
-        return token
+        if (operation === undefined) return [token, null] as const
+        // A client that cancelled this call would never get the token to close its snapshot. So it cannot cancel, and the
+        // read has the limits of a batch.
+        const reader = new BriefReader(snapshotReader(call, token, collection, target))
+        const read: ServiceClient['read'] = (_method, _name, action) =>
+          action({ ...call, reader }, collection)
+        try {
+          return [token, await runOperation({ read, forwardsReads }, operation, name, args)] as const
+        } catch (failure) {
+          if (failure === NOT_BRIEF) return [token, null] as const
+          await control(call, token, 'close')
+          throw failure
+        }
       }),
     async readAt(token, operation, name, args) {
       const read: ServiceClient['read'] = (method, _name, action, input) =>
@@ -88,19 +109,26 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
             const shardValues = valuesOfRead(collection.schema, operation, args)
             requireCovered(call, token, collection, shardValues)
             if (shardValues?.length === 0) return action(call, collection)
-            const [database, fingerprint] = [databaseOf(call, target), fingerprintOf(collection)]
-            const use = { step: 'read', id: token?.id, database, name, fingerprint } as const
-            return action({ ...call, reader: snapshotReader(call, token, collection, use) }, collection)
+            return action({ ...call, reader: snapshotReader(call, token, collection, target) }, collection)
           },
           input,
         )
-      const operations = rowOperations({ read, forwardsReads: caller.forwardsReads })
-      if (typeof operation !== 'string' || !Object.hasOwn(operations, operation) || !Array.isArray(args))
-        throw invalidArgument(`a read-only transaction reads with ${Object.keys(operations).join(', ')}`)
-      return Reflect.apply(operations[operation], operations, [name, ...args.slice(0, 3)]) as Promise<unknown>
+      return runOperation({ read, forwardsReads }, operation, name, args)
     },
     closeRead: (token) => caller.run('Query', token?.name, (call) => control(call, token, 'close')),
   }
+}
+
+function runOperation(
+  client: Omit<ReadClient, 'targetOf'>,
+  operation: keyof RowOperations,
+  name: string,
+  args: readonly unknown[],
+): Promise<unknown> {
+  const operations = rowOperations(client)
+  if (typeof operation !== 'string' || !Object.hasOwn(operations, operation) || !Array.isArray(args))
+    throw invalidArgument(`a read-only transaction reads with ${Object.keys(operations).join(', ')}`)
+  return Reflect.apply(operations[operation], operations, [name, ...args.slice(0, 3)]) as Promise<unknown>
 }
 
 function firstShard(token: ReadToken): string {
@@ -150,10 +178,17 @@ function snapshotReader(
   call: Call,
   token: ReadToken,
   collection: Collection,
-  snapshot: SnapshotUse,
+  target: OfCollection,
 ): Call['reader'] {
   const { reader, router } = call
   const first = firstShard(token)
+  const snapshot: SnapshotUse = {
+    step: 'read',
+    id: token.id,
+    database: databaseOf(call, target),
+    name: target.collection_name,
+    fingerprint: fingerprintOf(collection),
+  }
   const requireGroup = (shard: ByteString): void => {
     if (token.expectsGroups !== true)
       call.crossSlotCalls.observe([
@@ -191,7 +226,7 @@ function snapshotReader(
   }
 }
 
-/** A snapshot does not include the hash table of the primary keys, so it finds them in their ordered index. */
+/** A `keys` request reads the current hash table of the primary keys, which may be ahead of the snapshot. */
 function withoutKeyLookup({ schema }: Collection, request: ViewRequest): ViewRequest {
   if (request.kind !== 'keys') return request
   const { keys, ...rest } = request

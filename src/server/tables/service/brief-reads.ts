@@ -27,7 +27,7 @@ export type BriefRead = <Result>(
   action: Action<Collection, Result>,
 ) => Promise<Result>
 
-const NOT_BRIEF = new Error('the read must be sent alone')
+export const NOT_BRIEF: Error = new Error('the read must be sent alone')
 /** Bounds the time for which a group without a quorum delays the reads of other groups. */
 const TIMEOUT_MS = 500
 
@@ -75,12 +75,13 @@ export function runBriefReads<Results>(
 
 type Reader = Call['reader']
 
-class BriefReader implements Reader {
+/** Rejects with `NOT_BRIEF` if a read would wait, take long or return many rows. */
+export class BriefReader implements Reader {
   readonly #reader: Reader
   readonly #beforeReadIndex: () => unknown
   readonly #sequences = new Map<ByteString, Promise<number>>()
 
-  constructor(reader: Reader, beforeReadIndex: () => unknown) {
+  constructor(reader: Reader, beforeReadIndex: () => unknown = () => {}) {
     this.#beforeReadIndex = beforeReadIndex
     this.#reader = reader
   }
