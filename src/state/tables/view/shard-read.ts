@@ -153,7 +153,7 @@ export class ShardRead {
     for (const name of own.indexNames) this.trace.indexes.push(name)
     this.trace.rowsExamined += own.count
     const rows = liveRowsOf(own, this.snapshots[number] as SegmentSnapshot)
-    const isChosen = lookup.isExact && this.#isAllVisible(this.snapshots[number] as SegmentSnapshot)
+    const isChosen = lookup.isExact && this.isAllVisible(this.snapshots[number] as SegmentSnapshot)
     const chosen = isChosen ? rows : yield* this.#selectInSteps(number, rows, lookup.isExact)
     this.trace.rowsTested += rows.length
     this.trace.rowsMatched += chosen.length
@@ -181,7 +181,7 @@ export class ShardRead {
   *select(number: number, rows: Uint32Array, isMatched: boolean): Task<Uint32Array> {
     const snapshot = this.snapshots[number] as SegmentSnapshot
     const { filter, partitions, sinceSeconds = 0 } = this.choice
-    if (rows.length === 0 || (isMatched && this.#isAllVisible(snapshot))) return rows
+    if (rows.length === 0 || (isMatched && this.isAllVisible(snapshot))) return rows
     return yield* snapshot.segment.select(
       rows,
       { filter: isMatched ? null : filter, partitions, sinceSeconds },
@@ -208,11 +208,11 @@ export class ShardRead {
 
   /** Whether every live row of the segment is chosen. */
   isUnrestricted(snapshot: SegmentSnapshot): boolean {
-    return this.choice.filter === null && this.#isAllVisible(snapshot)
+    return this.choice.filter === null && this.isAllVisible(snapshot)
   }
 
   /** Whether neither its partition nor its age excludes a row of the segment. */
-  #isAllVisible({ oldestSeconds }: SegmentSnapshot): boolean {
+  isAllVisible({ oldestSeconds }: SegmentSnapshot): boolean {
     const { partitions, sinceSeconds = 0 } = this.choice
     return partitions === null && oldestSeconds >= sinceSeconds
   }
