@@ -312,6 +312,7 @@ export class Matcher {
     const { target, from, to } = relation
     const scope = await this.#scopeOf(target, await this.#rewrite(given, given.where, rowsMax), to)
     const { condition, fields } = scope
+    if (await this.#selectsWholeTable(scope, rowsMax)) return null
     const rows = await this.reader(target).query({
       ...matching(condition),
       fields,
@@ -323,6 +324,15 @@ export class Matcher {
     return splitByBranches(keys).length > 1 || (await isAmbiguous(relation, keys))
       ? null
       : whereKeyIn(from, keys)
+  }
+
+  /**
+   * Whether the candidates are all rows of their table, and at least `rowsMin`. The node knows a table's size without reading
+   * its rows. A transaction that can write does not ask, because every insert would then conflict with it.
+   */
+  async #selectsWholeTable({ table, condition }: Scope, rowsMin: number): Promise<boolean> {
+    if (condition.where.length > 0 || condition.expression !== undefined) return false
+    return this.#source.kind !== 'transaction' && (await this.reader(table).count()) >= rowsMin
   }
 }
 

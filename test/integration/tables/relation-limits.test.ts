@@ -52,7 +52,7 @@ test('relations through connect()', async (t) => {
 })
 
 async function testConditionCosts(t: TestContext, { calls, posts, comments }: Fixture): Promise<void> {
-  type Options = { readonly limit?: number; readonly where: { readonly postId?: { readonly in: number[] } } }
+  type Options = { readonly limit?: number; readonly where?: { readonly postId?: { readonly in: number[] } } }
   /** Collects the options of the later reads of `comments`. */
   const recordReads = (): Options[] => {
     const reads: Options[] = []
@@ -60,7 +60,7 @@ async function testConditionCosts(t: TestContext, { calls, posts, comments }: Fi
       name === comments.name && reads.push((args as Options[])[operation === 'countBy' ? 1 : 0] as Options)
     return reads
   }
-  const probedPosts = (reads: Options[]): number[] => reads.flatMap(({ where }) => where.postId?.in ?? [])
+  const probedPosts = (reads: Options[]): number[] => reads.flatMap(({ where }) => where?.postId?.in ?? [])
 
   await t.test(
     'a count lists no more related rows than it has candidates, and probes each once',
@@ -71,6 +71,15 @@ async function testConditionCosts(t: TestContext, { calls, posts, comments }: Fi
         701,
       )
       assert.deepEqual([reads.flatMap(({ limit }) => limit ?? []), probedPosts(reads)], [[801], range(801)])
+    },
+  )
+
+  await t.test(
+    'a count lists no related row if it has no condition on them, and they are too many',
+    async () => {
+      const reads = recordReads()
+      assert.equal(await posts.count({ where: { comments: { none: {} } } }), 0)
+      assert.deepEqual([reads.flatMap(({ limit }) => limit ?? []), probedPosts(reads)], [[], range(801)])
     },
   )
 
