@@ -22,6 +22,8 @@ import { DataType } from '../state/tables/schema.ts'
 import { parseShardId, shardId, u64Bytes } from '../state/tables/shard/shard-records.ts'
 import { ThreadViews } from './collections-thread.ts'
 
+const SNAPSHOT = { id: 'a', step: 'read', database: '', name: '', fingerprint: '' } as const
+
 function nameOf(collection: number): string {
   const shard = hexOfShard(shardId({ collection, number: 0 }))
   return formatIndexFile({ shard, start: 0, field: 101, metric: 'L2', count: 10, sequence: 1 })
@@ -188,17 +190,46 @@ test('a pin and its end travel with the next message to the worker', async ({ mo
     await views.settled()
     mock.timers.enable({ apis: ['setTimeout'] })
     const post = mock.method(Worker.prototype, 'postMessage')
-    const snapshot = { id: 'a', step: 'read', database: '', name: '', fingerprint: '' } as const
-    const read = async () => (await views.ask(SHARD, { kind: 'count', choice: where(''), snapshot }, 0)).kind
-    views.pin('a', [])
+    const read = async () =>
+      (await views.ask(SHARD, { kind: 'count', choice: where(''), snapshot: SNAPSHOT }, 0)).kind
+    views.pin(SNAPSHOT.id, [])
     await new Promise(setImmediate)
     assert.deepEqual([await read(), post.mock.callCount()], ['count', 1])
-    views.unpin('a')
+    views.unpin(SNAPSHOT.id)
     await new Promise(setImmediate)
     assert.equal(post.mock.callCount(), 1)
     // Without another message, the timer sends it.
     mock.timers.runAll()
     assert.deepEqual([post.mock.callCount(), await read()], [2, 'refused'])
+  } finally {
+    await views.end()
+    await rm(directory, { recursive: true })
+  }
+})
+
+test('the reads of a snapshot that start together reach an idle worker in one message', async ({ mock }) => {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
+  try {
+    const fields = [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })]
+    views.open(SHARD, { schema: { fields }, graphs: [], lifeSeconds: null })
+    await views.settled()
+    const post = mock.method(Worker.prototype, 'postMessage')
+    const limits = { number: 0, clusterVersion: 0, nowMs: 0, clockOffsetMs: 0, resultBytesMax: 0 }
+    const request = {
+      kind: 'forwarded',
+      read: '',
+      isSearch: false,
+      shard: SHARD,
+      snapshot: SNAPSHOT,
+      ...limits,
+    } as const
+    views.pin(SNAPSHOT.id, [])
+    await Promise.all([views.ask(SHARD, request, 0), views.ask(SHARD, request, 0)])
+    assert.deepEqual(
+      post.mock.calls.map(({ arguments: [messages] }) => (messages as unknown[]).length),
+      [3],
+    )
   } finally {
     await views.end()
     await rm(directory, { recursive: true })
