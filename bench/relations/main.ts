@@ -3,7 +3,7 @@
  * The stores must return equal rows. Needs bench/application/setup.sh.
  *
  *   node bench/relations/main.ts [--applications tracker,shop] [--only open,connect,postgres] [--reads with1,count,…] [--scale 1]
- *     [--callers 1] [--before 0.11.0] [--rounds 3] [--seconds 0.4] [--warm-up 1.2] [--busy] [--profile DIRECTORY]
+ *     [--callers 1] [--before 0.11.0] [--rounds 3] [--seconds 0.4] [--warm-up 5] [--busy] [--profile DIRECTORY]
  *
  * `--scale` multiplies the number of rows. `--warm-up` is the time of each read on each store, in seconds. `--busy` does not wait
  * for the host to become idle. `--profile` saves a CPU profile of each read and thread, and lists the functions with the most self time.
@@ -62,7 +62,7 @@ const { values } = parseArgs({
     reads: flag(READS.join()),
     scale: flag('1'),
     callers: flag('1'),
-    'warm-up': flag('1.2'),
+    'warm-up': flag('5'),
     before: { type: 'string' },
     busy: { type: 'boolean', default: false },
     profile: { type: 'string' },
@@ -173,5 +173,5 @@ for (const application of applications) {
 report(
   'relations',
   results,
-  `${rounds} rounds of ${ms / 1_000} s with ${callers === 1 ? 'one caller' : `${callers} callers`}`,
+  `${rounds} rounds of ${ms / 1_000} s with ${callers === 1 ? 'one caller' : `${callers} callers`}, after a warm-up of ${warmUpMs / 1_000} s for each read`,
 )
