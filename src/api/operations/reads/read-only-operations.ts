@@ -6,6 +6,7 @@ import { randomHex } from '../../../env/random.ts'
 import { fingerprintOf } from '../../../server/tables/read-snapshots.ts'
 import { BriefReader, NOT_BRIEF } from '../../../server/tables/service/brief-reads.ts'
 import {
+  type Action,
   type Call,
   databaseOf,
   describedCollection,
@@ -69,8 +70,8 @@ export type ReadOnlyOperations = {
 export function readOnlyOperations({ collections: caller }: OperationContext): ReadOnlyOperations {
   const { forwardsReads } = caller
   return {
-    openRead: (name, operation, args = [{}]) =>
-      caller.run('Query', name, async (call, target) => {
+    openRead(name, operation, args = [{}]) {
+      const open: Action<OfCollection, OpenedRead | null> = async (call, target) => {
         const collection = await describedCollection(call, target)
         requireLoaded(collection)
         if (!Array.isArray(args)) throw invalidArgument('the arguments of a read must be an array')
@@ -98,7 +99,9 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
           await control(call, token, 'close')
           throw failure
         }
-      }),
+      }
+      return caller.run('Query', name, open, args)
+    },
     async readAt(token, operation, name, args) {
       const read: ServiceClient['read'] = (method, _name, action, input) =>
         caller.run(

@@ -2,7 +2,7 @@
  * The reads of a batch share one reply, so a slow read would delay all the others
  * (docs/internals/design/collections/transactions.md#batches-of-reads). This module gives them a call context that never
  * waits for a load, a peer's view, memory or a long scan. They run the same code as single reads, and share one ReadIndex
- * for the catalog and one for each shard.
+ * for the catalog and one for each shard. The read that opens a snapshot has the same limits, because it cannot be cancelled.
  *
  * Failure model: a read that would have to wait rejects, as does one that fails or is denied. Its client then sends it
  * alone, so a batch neither reports nor audits an error.
