@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict'
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Migration, RowOf } from 'holdfast'
-import { dropJournal } from './migrate-alone.ts'
+import { dropJournal, migrateAlone } from './migrate-alone.ts'
 import type { Cases } from './suite.ts'
 
 const BEFORE = { id: 'auto', schema: { slug: 'string', price: 'string', at: 'date?' } } as const
@@ -222,5 +222,16 @@ export const MIGRATION_CASES: Cases = {
     } finally {
       await other.close()
     }
+  },
+
+  async "a step's transaction on a sharded table is told to name its tenant"(db) {
+    const seats = await db.tables.create('step_seats', { shardBy: 'tenant', schema: { tenant: 'string' } })
+    const seed = (options?: { readonly tenant: string }) =>
+      migrateAlone(db, 'seed', ({ transaction }) =>
+        transaction((tx) => tx.table(seats).insert([{ id: 1, tenant: 'acme' }]), options),
+      )
+    await assert.rejects(seed(), { code: 'crossShard', message: /must name its tenant/, hint: /tenant: / })
+    await seed({ tenant: 'acme' })
+    assert.equal(await seats.count({ where: { tenant: 'acme' } }), 1)
   },
 }

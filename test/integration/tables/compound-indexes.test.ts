@@ -37,6 +37,17 @@ async function checkLongStrings({ tables }: Database): Promise<void> {
   }
 }
 
+async function checkSlowSearch({ tables }: Database, messages: readonly string[]): Promise<void> {
+  const rows = await tables.create('searched', { dimension: 2, metric: 'L2', schema: { owner: 'integer' } })
+  await rows.insert(Array.from({ length: 12_000 }, (_, id) => ({ id, vector: [id, 1], owner: id % 100 })))
+  const hits = await rows.search([0, 1], { where: { owner: 7 }, limit: 2 })
+  assert.deepEqual(
+    hits.map(({ id }) => id),
+    [7, 107],
+  )
+  assert.match(messages.join('\n'), /slow full scan; consider an index.*searched.*owner/)
+}
+
 test('compound indexes on a real node', async (t) => {
   const messages: string[] = []
   await using db = await open({
@@ -89,23 +100,7 @@ test('compound indexes on a real node', async (t) => {
     checkLongStrings(db),
   )
 
-  await t.test(
-    'a search that lacks an index returns its hits, and the log recommends the index',
-    async () => {
-      const rows = await db.tables.create('searched', {
-        dimension: 2,
-        metric: 'L2',
-        schema: { owner: 'integer' },
-      })
-      await rows.insert(Array.from({ length: 12_000 }, (_, id) => ({ id, vector: [id, 1], owner: id % 100 })))
-      const hits = await rows.search([0, 1], { where: { owner: 7 }, limit: 2 })
-      assert.deepEqual(
-        hits.map(({ id }) => id),
-        [7, 107],
-      )
-      assert.match(messages.join('\n'), /slow full scan; consider an index.*searched.*owner/)
-    },
-  )
+  await t.test('the log recommends the index that a search lacks', () => checkSlowSearch(db, messages))
 
   await t.test('the log recommends the compound index that a read lacks', async () => {
     const rows = await db.tables.create('logged', {

@@ -590,18 +590,3 @@ test('a sole open() takes the lock of its predecessor without waiting', async (t
   })
   assert.deepEqual(applied, ['step'])
 })
-
-test('a transaction on a sharded table is told to name its tenant', async () => {
-  const { name, table, deploy } = await setUp('tenant')
-  const insert =
-    (options?: { readonly tenant: string }): Call =>
-    ({ transaction }) =>
-      transaction((tx) => tx.table(name).insert([{ id: 1, tenant: 'acme' }]), options)
-  await assert.rejects(deploy(insert()), {
-    code: 'crossShard',
-    message: /must name its tenant/,
-    hint: /tenant: /,
-  })
-  await deploy(insert({ tenant: 'acme' }))
-  assert.equal(await table.count({ where: { tenant: 'acme' } }), 1)
-})
