@@ -9,23 +9,18 @@ const SET: Measured = {
   startedAt: '2027-01-01T00:00:00.000Z',
   method: '3 rounds of 2 s',
   ours: [10, 20, 30],
-  previous: { release: '1.0.0', values: [10, 10, 10] },
   peers: { Redis: [100, 100, 100] },
 }
 
 test('the performance page has every measured row, and the README a subset with the same medians', () => {
-  const { previous: _, ...withoutPrevious } = SET
   const headline = {
     set: SET,
     get: SET,
-    failover: { ...withoutPrevious, peers: { etcd: [900, 1_500, 3_000] } },
+    failover: { ...SET, peers: { etcd: [900, 1_500, 3_000] } },
   }
   const [page, readme] = [renderHeadline(headline, 'reference'), renderHeadline(headline, 'readme')]
-  assert.match(
-    page,
-    /^\| Synced SET, one node \| 20\/s \| 0\.20× \(0\.10–0\.30\) Redis \| 2\.00× \(1\.00–3\.00\) \|$/m,
-  )
-  assert.match(page, /^\| Pause of writes .* \| 20 ms \| etcd: 1,500 ms \| – \|$/m)
+  assert.match(page, /^\| Synced SET, one node \| 20\/s \| 0\.20× \(0\.10–0\.30\) Redis \|$/m)
+  assert.match(page, /^\| Pause of writes .* \| 20 ms \| etcd: 1,500 ms \|$/m)
   assert.match(readme, /^\| Synced SET, one node \| 20\/s \| 0\.20× Redis \|$/m)
   assert.deepEqual([/GET/.test(page), /GET/.test(readme), /Chat/.test(page)], [true, false, false])
   for (const text of [page, readme])
@@ -48,11 +43,10 @@ test('a new run keeps only the saved rows of its own commit and host', () => {
 
 test('a row is refused if the results lack one of its stores', () => {
   const rounds = [{ perSecond: 1 }]
-  const stores = { 'holdfast-1': rounds, 'released-1': rounds, kvrocks: rounds }
-  assert.throws(() => pickRow(ROWS.set, { SET: stores }, '1.0.0'), /no "SET" for redis-always/)
-  assert.deepEqual(pickRow(ROWS.set, { SET: { ...stores, 'redis-always': [{ perSecond: 2 }] } }, '1.0.0'), {
+  const stores = { 'holdfast-1': rounds, kvrocks: rounds }
+  assert.throws(() => pickRow(ROWS.set, { SET: stores }), /no "SET" for redis-always/)
+  assert.deepEqual(pickRow(ROWS.set, { SET: { ...stores, 'redis-always': [{ perSecond: 2 }] } }), {
     ours: [1],
-    previous: { release: '1.0.0', values: [1] },
     peers: { Kvrocks: [1], Redis: [2] },
   })
 })

@@ -16,7 +16,6 @@ export type Measured = Origin & {
   readonly startedAt: string
   readonly method: string
   readonly ours: readonly number[]
-  readonly previous?: { readonly release: string; readonly values: readonly number[] }
   /** By their titles. */
   readonly peers: Readonly<Record<string, readonly number[]>>
 }
@@ -27,11 +26,7 @@ export type Headline = Readonly<Partial<Record<RowName, Measured>>>
 const MARKS = '¹²³⁴⁵⁶⁷⁸⁹'
 
 /** Throws if the results lack a store of the row. */
-export function pickRow(
-  row: Row,
-  loads: Loads,
-  previousRelease: string,
-): Pick<Measured, 'ours' | 'previous' | 'peers'> {
+export function pickRow(row: Row, loads: Loads): Pick<Measured, 'ours' | 'peers'> {
   const of = (store: string): number[] => {
     const values = valuesOf(loads[row.load]?.[store], row.figure ?? 'perSecond')
     assert(values.length > 0, `the results have no "${row.load}" for ${store}`)
@@ -39,9 +34,6 @@ export function pickRow(
   }
   return {
     ours: of(row.ours),
-    ...(row.previous === undefined
-      ? {}
-      : { previous: { release: previousRelease, values: of(row.previous) } }),
     peers: Object.fromEntries(Object.entries(row.peers).map(([title, store]) => [title, of(store)])),
   }
 }
@@ -71,7 +63,7 @@ function peersCell(row: Row, { ours, peers }: Measured, hasRanges: boolean): str
   return cells.join('; ')
 }
 
-/** The README has fewer rows and omits the ranges, the last release and the rounds. */
+/** The README has fewer rows and omits the ranges and the rounds. */
 export function renderHeadline(headline: Headline, page: 'readme' | 'reference'): string {
   const isFull = page === 'reference'
   const rows = ROW_NAMES.flatMap((name) => {
@@ -82,25 +74,16 @@ export function renderHeadline(headline: Headline, page: 'readme' | 'reference')
   const origins = [...new Set(rows.map(({ measured }) => describeOrigin(measured)))]
   const markOf = (origin: string): string =>
     origins.length === 1 ? '' : (MARKS[origins.indexOf(origin)] as string)
-  const previous = isFull
-    ? rows.find(({ measured }) => measured.previous)?.measured.previous?.release
-    : undefined
   const cells = rows.map(({ row, measured }) => [
     row.title,
     ownCell(row, measured.ours) + markOf(describeOrigin(measured)),
     peersCell(row, measured, isFull),
-    ...(previous === undefined
-      ? []
-      : [ratioSpread(ratioByRound(measured.ours, measured.previous?.values ?? []))]),
   ])
   const methods = new Set(
     rows.map(({ row, measured }) => `- ${BENCHMARKS[row.benchmark].title}: ${measured.method}.\n`),
   )
   return [
-    table(
-      ['Workload', 'Holdfast', 'Compared with', ...(previous === undefined ? [] : [`÷ ${previous}`])],
-      cells,
-    ),
+    table(['Workload', 'Holdfast', 'Compared with'], cells),
     `${isFull ? '' : 'A ratio below 1 is a loss. '}Measured with ${origins.map((origin) => markOf(origin) + origin).join('; ')}.\n`,
     ...(isFull ? [[...methods].join('')] : []),
   ].join('\n')

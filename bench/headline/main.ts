@@ -24,7 +24,7 @@ import { type Comparison, describeHost, readRuns, writeResults } from '../result
 import { flag } from '../runner/benchmark.ts'
 import { searchComparison, type VectorRun } from '../vectors/figures.ts'
 import { type Headline, type Origin, pickRow, renderHeadline, rowsFrom } from './figures.ts'
-import { BENCHMARKS, type Benchmark, PREVIOUS, ROW_NAMES, ROWS, type RowName } from './rows.ts'
+import { BENCHMARKS, type Benchmark, ROW_NAMES, ROWS, type RowName } from './rows.ts'
 
 /** The files that can change a figure. A commit of other files, such as the results, does not count as another commit. */
 const MEASURED_PATHS = [
@@ -121,7 +121,7 @@ for (const [benchmark, names] of Map.groupBy(chosen, (name) => ROWS[name].benchm
   try {
     const { startedAt, method, loads } = runBenchmark(benchmark)
     const rows = names.map(
-      (name) => [name, { ...origin, startedAt, method, ...pickRow(ROWS[name], loads, PREVIOUS) }] as const,
+      (name) => [name, { ...origin, startedAt, method, ...pickRow(ROWS[name], loads) }] as const,
     )
     headline = { ...headline, ...Object.fromEntries(rows) }
   } catch (error) {

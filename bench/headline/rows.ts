@@ -1,9 +1,7 @@
 /** The headline figures: which benchmarks measure them, with which flags, and which of their results each row shows. */
-import { LATEST_RELEASE } from '../../tools/previous-release.ts'
 import type { Figure } from '../reports/rounds.ts'
 import { HOLDFAST, POSTGRES } from '../runner/benchmark.ts'
-
-export const PREVIOUS = LATEST_RELEASE.name
+import { WITHOUT_INDEX } from '../vectors/tenant-report.ts'
 
 export type Benchmark = {
   readonly title: string
@@ -22,25 +20,25 @@ const KEYS = { quick: '--rounds 1 --seconds 0.5 --keys 2000', results: 'keys' }
 export const BENCHMARKS = {
   posts: {
     title: 'Posts',
-    command: `posts/main.ts --before ${PREVIOUS} --seconds 5`,
+    command: 'posts/main.ts --seconds 5',
     quick: `${QUICK} --warm-up 24 --posts 500`,
     results: 'posts',
   },
   chat: {
     title: 'Chat turns',
-    command: `request/main.ts --before ${PREVIOUS} --only open,postgres --loads turns,turn --seconds 5`,
+    command: 'request/main.ts --only open,postgres --loads turns,turn --seconds 5',
     quick: `${QUICK} --warm-up 24 --users 32 --busy`,
     results: 'request',
   },
   orders: {
     title: 'TPC-C-like transactions',
-    command: `order-entry/main.ts --before ${PREVIOUS} --callers 8 --seconds 5`,
+    command: 'order-entry/main.ts --callers 8 --seconds 5',
     quick: `${QUICK} --warm-up 24 --warehouses 1 --items 500 --customers 30`,
     results: 'order-entry',
   },
   jobs: {
     title: 'Jobs',
-    command: `queues/main.ts --before ${PREVIOUS} --only exactlyOnce,holdfast,bullRedis --seconds 4`,
+    command: 'queues/main.ts --only exactlyOnce,holdfast,bullRedis --seconds 4',
     quick: QUICK,
     results: 'queues',
   },
@@ -48,20 +46,26 @@ export const BENCHMARKS = {
     title: 'Keys on one node',
     ...KEYS,
     command:
-      'keys/main.ts --only holdfast-1,released-1,kvrocks,redis-always --tests set,get --pipelines 1 --rounds 3 --seconds 1.5',
+      'keys/main.ts --only holdfast-1,kvrocks,redis-always --tests set,get --pipelines 1 --rounds 3 --seconds 1.5',
   },
   replicated: {
     title: 'Keys on three nodes',
     ...KEYS,
-    command: 'keys/main.ts --only holdfast-3,released-3,etcd-3 --tests set --pipelines 1 --rounds 3',
+    command: 'keys/main.ts --only holdfast-3,etcd-3 --tests set --pipelines 1 --rounds 3',
   },
   vectors: {
     title: 'Searches',
     command:
-      'vectors/main.ts text-50k --only connect,released-connect,pgvector,library,released-library,zvec ' +
-      '--scopes all,selective --seconds 0.5 --warm-up 2000 --reuse',
+      'vectors/main.ts text-50k --only connect,pgvector,library,zvec ' +
+      '--scopes all --seconds 0.5 --warm-up 2000 --reuse',
     quick: `${QUICK} --warm-up 10 --rows 1000`,
     results: 'vectors-text-50k',
+  },
+  tenants: {
+    title: 'Searches of one tenant',
+    command: 'vectors/tenants.ts text-50k --only library,zvec --percents 1 --forms equality --callers 1',
+    quick: `${QUICK} --warm-up 10 --rows 2000`,
+    results: 'vectors-tenants-text-50k',
   },
   failover: {
     title: 'Failover',
@@ -71,7 +75,7 @@ export const BENCHMARKS = {
   },
 } as const satisfies Readonly<Record<string, Benchmark>>
 
-/** `load`, `ours`, `previous` and the values of `peers` are names in the benchmark's results. */
+/** `load`, `ours` and the values of `peers` are names in the benchmark's results. */
 export type Row = {
   readonly title: string
   readonly benchmark: keyof typeof BENCHMARKS
@@ -79,28 +83,20 @@ export type Row = {
   /** The default is a rate. */
   readonly figure?: Extract<Figure, 'gapMs'>
   readonly ours: string
-  /** The last release. */
-  readonly previous?: string
   /** By their titles. */
   readonly peers: Readonly<Record<string, string>>
   readonly isInReadme?: true
 }
 
-const TABLES = { ours: HOLDFAST, previous: PREVIOUS, peers: { PostgreSQL: POSTGRES } }
-const CHAT = { ...TABLES, benchmark: 'chat', ours: 'open()', previous: `open(), ${PREVIOUS}` } as const
+const TABLES = { ours: HOLDFAST, peers: { PostgreSQL: POSTGRES } }
+const CHAT = { ...TABLES, benchmark: 'chat', ours: 'open()' } as const
 const JOBS = { benchmark: 'jobs', load: 'Jobs', peers: { 'BullMQ on Redis': 'BullMQ on Redis' } } as const
 const ONE_NODE = {
   benchmark: 'keys',
   ours: 'holdfast-1',
-  previous: 'released-1',
   peers: { Kvrocks: 'kvrocks', Redis: 'redis-always' },
 } as const
-const SEARCH = {
-  benchmark: 'vectors',
-  ours: 'library',
-  previous: 'released-library',
-  peers: { zvec: 'zvec' },
-} as const
+const TENANTS = { benchmark: 'tenants', load: '1%, equality, one caller', isInReadme: true } as const
 
 export const ROWS = {
   posts: {
@@ -117,14 +113,12 @@ export const ROWS = {
     ...JOBS,
     title: 'Exactly-once jobs',
     ours: `${HOLDFAST}, exactly once`,
-    previous: `${PREVIOUS}, exactly once`,
     isInReadme: true,
   },
   jobs: {
     ...JOBS,
     title: 'At-least-once jobs',
     ours: `${HOLDFAST}, at least once`,
-    previous: `${PREVIOUS}, at least once`,
   },
   set: { ...ONE_NODE, title: 'Synced SET, one node', load: 'SET', isInReadme: true },
   get: { ...ONE_NODE, title: 'GET, one node', load: 'GET' },
@@ -133,22 +127,33 @@ export const ROWS = {
     benchmark: 'replicated',
     load: 'SET',
     ours: 'holdfast-3',
-    previous: 'released-3',
     peers: { etcd: 'etcd-3' },
   },
-  search: { ...SEARCH, title: 'Search of 50,000 embeddings, `open()`', load: 'all', isInReadme: true },
-  'search-filtered': {
-    ...SEARCH,
-    title: 'That search with a 1% filter',
-    load: 'selective',
+  search: {
+    title: 'Search of 50,000 embeddings, `open()`',
+    benchmark: 'vectors',
+    load: 'all',
+    ours: 'library',
+    peers: { zvec: 'zvec' },
     isInReadme: true,
+  },
+  'search-indexed': {
+    ...TENANTS,
+    title: 'That search with a 1% filter on an indexed field',
+    ours: `${HOLDFAST} open()`,
+    peers: { zvec: 'zvec' },
+  },
+  'search-unindexed': {
+    ...TENANTS,
+    title: 'The same filter without an index',
+    ours: `${HOLDFAST} open()${WITHOUT_INDEX}`,
+    peers: { zvec: `zvec${WITHOUT_INDEX}`, 'zvec with an index': 'zvec' },
   },
   'search-remote': {
     title: 'Search of 50,000 embeddings, `connect()`',
     benchmark: 'vectors',
     load: 'all',
     ours: 'connect',
-    previous: 'released-connect',
     peers: { pgvector: 'pgvector' },
   },
   failover: {

@@ -10,6 +10,7 @@ import type { VectorResults, VectorRun } from '../vectors/figures.ts'
 import { renderPlot } from '../vectors/plot.ts'
 import { renderConnectSearches, renderLibraries, renderServers } from '../vectors/report.ts'
 import { vectorTargets } from '../vectors/targets.ts'
+import { renderTenantSearches } from '../vectors/tenant-report.ts'
 import { renderFigure, renderLoad } from './comparison.ts'
 import {
   applicationGoals,
@@ -90,6 +91,18 @@ function keyBlocks(): Record<string, string> {
   }
 }
 
+function tenantSearchBlocks(): Record<string, string> {
+  return {
+    'tenants-50k': block('vectors-tenants-wide-50k', (loads) => [
+      renderTenantSearches(loads, 'open()', 'zvec'),
+      renderTenantSearches(loads, 'connect()', 'pgvector'),
+    ]),
+    'tenants-500k': block('vectors-tenants-wide-500k', (loads) => [
+      renderTenantSearches(loads, 'open()', 'zvec'),
+    ]),
+  }
+}
+
 function targetBlock(vectors: VectorResults): string {
   return targetTable([
     ...requestGoals(loadsOf('request')),
@@ -118,6 +131,7 @@ export function renderPages(): ReadonlyMap<string, string> {
       searches: renderConnectSearches(vectors),
       servers: renderServers(vectors),
       libraries: renderLibraries(vectors),
+      ...tenantSearchBlocks(),
     },
     'bench/targets.md': { targets: targetBlock(vectors) },
   }

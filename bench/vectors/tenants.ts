@@ -8,15 +8,15 @@
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
 import { choose } from '../choose.ts'
-import { DASH, ratioSpread, short, table } from '../reports/markdown.ts'
-import { medianOf, ratioByRound } from '../reports/rounds.ts'
+import type { Figures, StoreRounds } from '../reports/rounds.ts'
+import { commonFlags, flag, startBenchmark } from '../runner/benchmark.ts'
 import { DATA_SETS, type DataSet, prepareVectors, QUERIES, WIDE_SETS } from './data-set.ts'
 import { readTruth, recallOf } from './ground-truth.ts'
 import { RunningStore } from './running-store.ts'
 import { CLIENTS_MAX, EFFORTS } from './store.ts'
-import type { SearchCost } from './store-task.ts'
 import { isLibrary, STORES, type StoreName } from './stores.ts'
 import { FORMS, INDEXINGS, TENANT_PERCENTS, type TenantFilter } from './tenant-filters.ts'
+import { WITHOUT_INDEX } from './tenant-report.ts'
 
 const SETS = { ...WIDE_SETS, 'text-50k': DATA_SETS['text-50k'], 'fashion-mnist': DATA_SETS['fashion-mnist'] }
 const NAMES = ['library', 'released-library', 'zvec', 'connect', 'released-connect', 'pgvector'] as const
@@ -27,35 +27,49 @@ const BUILD_MS_MAX = 4 * 3_600_000
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
-    only: { type: 'string', default: NAMES.join() },
-    percents: { type: 'string', default: TENANT_PERCENTS.join() },
-    forms: { type: 'string', default: FORMS.join() },
-    indexing: { type: 'string', default: INDEXINGS.join() },
-    callers: { type: 'string', default: `1,${CLIENTS_MAX}` },
-    rounds: { type: 'string', default: '3' },
-    seconds: { type: 'string', default: '0.5' },
-    'warm-up': { type: 'string', default: '2000' },
+    ...commonFlags(3, 0.5),
+    only: flag(NAMES.join()),
+    percents: flag(TENANT_PERCENTS.join()),
+    forms: flag(FORMS.join()),
+    indexing: flag(INDEXINGS.join()),
+    'zvec-indexing': flag(INDEXINGS.join()),
+    callers: flag(`1,${CLIENTS_MAX}`),
+    'warm-up': flag('2000'),
     rows: { type: 'string' },
     prepare: { type: 'boolean', default: false },
   },
 })
+const { rounds, ms: measureMs, report } = startBenchmark(values)
 const only = choose('--only', values.only, NAMES)
 const callers = choose('--callers', values.callers, ['1', String(CLIENTS_MAX)]).map(Number)
-const rounds = numberOption('--rounds', values.rounds)
-const measureMs = numberOption('--seconds', values.seconds) * 1_000
 const warmUpSearches = numberOption('--warm-up', values['warm-up'])
+const ownIndexings = choose('--indexing', values.indexing, INDEXINGS)
+const zvecIndexings = choose('--zvec-indexing', values['zvec-indexing'], INDEXINGS)
 const filters = choose('--percents', values.percents, TENANT_PERCENTS).flatMap((percent) =>
-  choose('--forms', values.forms, FORMS).flatMap((form) =>
-    choose('--indexing', values.indexing, INDEXINGS).map((indexing) => ({ percent, form, indexing })),
-  ),
+  choose('--forms', values.forms, FORMS).map((form) => ({ percent, form })),
 )
 
-/** One store with one filter. `costs` has the rounds of each number of callers. */
+/** One store with one filter. `figures` has the rounds of each number of callers. */
 type Entry = {
   readonly store: RunningStore
+  readonly scope: TenantFilter
   readonly effort: number | null
   readonly recall: number
-  readonly costs: SearchCost[][]
+  readonly figures: Figures[][]
+}
+
+function titleOf({ store, scope }: Pick<Entry, 'store' | 'scope'>): string {
+  return STORES[store.name].title + (scope.indexing === 'indexed' ? '' : WITHOUT_INDEX)
+}
+
+/** Without its index, pgvector misses the recall of the narrowest filter at every `ef`, and takes minutes to show that. */
+function indexingsOf({ name }: RunningStore): readonly TenantFilter['indexing'][] {
+  if (name === 'pgvector') return ['indexed']
+  return name === 'zvec' ? zvecIndexings : ownIndexings
+}
+
+function isCurrent({ name }: RunningStore): boolean {
+  return name === 'library' || name === 'connect'
 }
 
 async function calibrate(store: RunningStore, data: DataSet, scope: TenantFilter): Promise<Entry> {
@@ -72,53 +86,42 @@ async function calibrate(store: RunningStore, data: DataSet, scope: TenantFilter
     effort = higher
     recall = await recallAt(higher)
   }
-  if (recall < RECALL_MIN && (store.name === 'library' || store.name === 'connect')) process.exitCode = 1
-  return { store, effort, recall, costs: callers.map(() => []) }
+  const what = `${scope.percent}%, ${scope.form}, ${titleOf({ store, scope })}`
+  console.error(`${what}: recall ${recall.toFixed(4)} with ef ${effort ?? 'default'}`)
+  if (recall < RECALL_MIN && isCurrent(store)) process.exitCode = 1
+  return { store, scope, effort, recall, figures: callers.map(() => []) }
 }
 
-/** The CPU time of a library is that of the searching process, which is known more precisely than a server's. */
-function cpuUsOf({ store, costs }: Entry, at: number): number[] {
-  return (costs[at] ?? []).map((cost) => (isLibrary(store.name) ? cost.clientCpuUs : cost.cpuUs))
+async function measure({ store, scope, effort }: Entry, clients: number): Promise<Figures> {
+  const { cost } = await store.search({ effort, scope, clients, measureMs, searchesMin: 1 })
+  // The CPU time of a library is that of the searching process, which is known more precisely than a server's.
+  return { perSecond: cost.perSecond, serverUs: isLibrary(store.name) ? cost.clientCpuUs : cost.cpuUs }
 }
 
-function printRows(entries: readonly Entry[], { percent, form, indexing }: TenantFilter): void {
-  for (const [at, count] of callers.entries())
-    for (const entry of entries) {
-      const { store, effort, recall } = entry
-      const ours = entries.find((one) => one.store.name === (isLibrary(store.name) ? 'library' : 'connect'))
-      const rates = ({ costs }: Entry): number[] => (costs[at] ?? []).map(({ perSecond }) => perSecond)
-      const ratio = (figures: (one: Entry) => number[]): string =>
-        ours === undefined || ours === entry ? DASH : ratioSpread(ratioByRound(figures(ours), figures(entry)))
-      const cells = [
-        `${percent}%, ${form}, ${indexing}`,
-        count,
-        STORES[store.name].title,
-        effort ?? 'default',
-        recall.toFixed(4),
-        short(medianOf(rates(entry))),
-        ratio(rates),
-        short(medianOf(cpuUsOf(entry, at))),
-        ratio((one) => cpuUsOf(one, at)),
-      ]
-      console.log(`| ${cells.join(' | ')} |`)
-    }
-}
-
-async function compare(data: DataSet, stores: readonly RunningStore[]): Promise<void> {
+async function compare(name: string, data: DataSet, stores: readonly RunningStore[]): Promise<void> {
   for (const store of stores) await store.reuse(BUILD_MS_MAX)
-  const figures = ['Searches/s', 'Holdfast ÷ this', 'CPU time, µs', 'Holdfast ÷ this']
-  console.log(`\n${data.title}: ${data.rows} rows of ${data.dimension} dimensions\n`)
-  process.stdout.write(table(['Filter', 'Callers', 'Store', '`ef`', 'Recall', ...figures], []))
-  for (const scope of filters) {
+  const loads: Record<string, StoreRounds> = {}
+  const calibrated: Entry[] = []
+  for (const filter of filters) {
     const entries: Entry[] = []
-    for (const store of stores) entries.push(await calibrate(store, data, scope))
+    for (const store of stores)
+      for (const indexing of indexingsOf(store))
+        entries.push(await calibrate(store, data, { ...filter, indexing }))
     for (let round = 0; round < rounds; round++)
       // A store's compiler and garbage collector can run into the next turn, so no store always follows the same one.
       for (const [at, clients] of callers.entries())
-        for (const { store, effort, costs } of round % 2 === 0 ? entries : entries.toReversed())
-          costs[at]?.push((await store.search({ effort, scope, clients, measureMs, searchesMin: 1 })).cost)
-    printRows(entries, scope)
+        for (const entry of round % 2 === 0 ? entries : entries.toReversed())
+          entry.figures[at]?.push(await measure(entry, clients))
+    for (const [at, count] of callers.entries())
+      loads[`${filter.percent}%, ${filter.form}, ${count === 1 ? 'one caller' : `${count} callers`}`] =
+        Object.fromEntries(entries.map((entry) => [titleOf(entry), entry.figures[at] ?? []]))
+    calibrated.push(...entries)
   }
+  const recalls = [...Map.groupBy(calibrated, ({ store }) => STORES[store.name].title)].map(
+    ([title, entries]) => `${Math.min(...entries.map(({ recall }) => recall)).toFixed(4)} for ${title}`,
+  )
+  const method = `${rounds} rounds of ${measureMs / 1_000} s on ${data.rows.toLocaleString('en-US')} rows`
+  report(`vectors-tenants-${name}`, loads, `${method}, with a lowest recall of ${recalls.join(', ')}`)
 }
 
 const setNames = Object.keys(SETS) as (keyof typeof SETS)[]
@@ -126,11 +129,11 @@ for (const name of choose('data set', positionals.join() || 'wide-50k', setNames
   const rows = Math.min(SETS[name].rows, numberOption('--rows', values.rows ?? String(SETS[name].rows)))
   const data = { ...SETS[name], rows, hasTenants: true }
   await prepareVectors(data)
-  for (const scope of filters) readTruth(data, scope)
+  for (const filter of filters) readTruth(data, { ...filter, indexing: 'indexed' })
   const stores = only.map((store) => new RunningStore(store, data, undefined))
   try {
     for (const store of stores) await store.buildOnce(BUILD_MS_MAX)
-    if (!values.prepare) await compare(data, stores)
+    if (!values.prepare) await compare(name, data, stores)
   } finally {
     for (const store of stores) await store.destroy()
   }
