@@ -5,8 +5,8 @@
  * keeps growing. A copy of the directory would fill that hole with zeros. The first trim therefore unlinks the file, and keeps it open to
  * truncate it again. From then on, `LOG` is a copy of the latest messages, which each trim and the engine's close replace.
  *
- * Failure model: nothing depends on the log, so a failure is only logged. A crash loses the messages since the last trim. Without
- * sparse files, as on Windows, the log grows until the engine is reopened.
+ * Failure model: nothing depends on the log, so a failure is only logged. A crash loses the messages since the last trim, and a
+ * trim loses those that RocksDB writes while it runs. Without sparse files, as on Windows, the log grows until the engine is reopened.
  */
 import { Buffer } from 'node:buffer'
 import { type FileHandle, open, readdir, rm, writeFile } from 'node:fs/promises'
@@ -77,6 +77,8 @@ export class InfoLog {
     await rm(path, { force: true })
     await this.#unlinked.truncate(0)
     this.#start = length
-    await writeFile(path, latest.subarray(0, bytesRead))
+    // If RocksDB wrote between the previous trim's read and its truncation, those bytes now read as zeros.
+    const copy = latest.subarray(0, bytesRead)
+    await writeFile(path, copy.subarray(copy.lastIndexOf(0) + 1))
   }
 }
