@@ -1,10 +1,9 @@
 /** Finds the entries of boxes in a sorted run, one column at a time. */
-import assert from 'node:assert/strict'
 import type { Task } from '../task.ts'
 import type { IndexKeys } from './index-keys.ts'
 import { isBelow, isPoint, type KeyRange } from './key-ranges.ts'
 import type { Box } from './restriction.ts'
-import { bisect } from './sort-entries.ts'
+import { bisect, gallop } from './sort-entries.ts'
 
 const STEP_SEARCHES = 256
 
@@ -47,38 +46,13 @@ function* narrow(search: Search, box: Box, column: number, start: number, end: n
       next = bisect(ranges, next + 1, ranges.length, ({ high }) => !isBelow(keys, first, high))
     const range = ranges[next]
     if (range === undefined) return
-    const from = seek(keys, run, at, end, range.low, Math.ceil((end - at) / (ranges.length - next)))
-    at = seek(keys, run, from, end, range.high, isPoint(range) ? 1 : end - from)
+    const { low, high } = range
+    // Expect the remaining ranges to be spread evenly over the remaining entries.
+    const gap = Math.ceil((end - at) / (ranges.length - next))
+    const from = gallop(run, at, (entry) => isBelow(keys, entry, low), end, gap)
+    at = gallop(run, from, (entry) => isBelow(keys, entry, high), end, isPoint(range) ? 1 : end - from)
     if (hasNext && isPoint(range)) yield* narrow(search, box, column + 1, from, at)
     else if (at > from) found.push([from, at])
     if (++search.count % STEP_SEARCHES === 0) yield
   }
-}
-
-/**
- * The first position in [from, to) whose key is not below `bound`, or else `to`. Nearly every comparison misses the CPU's cache,
- * so the search starts with the `expected` distance from `from`, and widens that until it has passed the position.
- */
-function seek(
-  keys: IndexKeys,
-  run: Uint32Array,
-  from: number,
-  to: number,
-  bound: string,
-  expected: number,
-): number {
-  if (from === to) return to
-  assert(expected > 0, 'a search must advance')
-  let low = from
-  let high = Math.min(to, from + expected - 1)
-  for (let stride = expected; high < to && isBelow(keys, run[high] as number, bound); stride *= 4) {
-    low = high + 1
-    high = Math.min(to, high + stride)
-  }
-  while (low < high) {
-    const middle = (low + high) >>> 1
-    if (isBelow(keys, run[middle] as number, bound)) low = middle + 1
-    else high = middle
-  }
-  return low
 }

@@ -191,18 +191,22 @@ export function bisect<Entry>(
   return low
 }
 
-/** As `bisect`, but faster if the position is near `from`. */
+/**
+ * As `bisect`, but faster if the position is about `expected` entries from `from`. Nearly every comparison misses the CPU's cache,
+ * so the search starts with that distance, which must be positive, and widens it until it has passed the position.
+ */
 export function gallop(
   run: Uint32Array,
   from: number,
   isBefore: (entry: number) => boolean,
   to: number = run.length,
+  expected = 1,
 ): number {
   // Open ranges and ascending inserts reach the end of the run.
   if (from === to || isBefore(run[to - 1] as number)) return to
   let low = from
-  let high = from
-  for (let stride = 1; high < to && isBefore(run[high] as number); stride *= 4) {
+  let high = from + expected - 1
+  for (let stride = expected; high < to && isBefore(run[high] as number); stride *= 4) {
     low = high + 1
     high += stride
   }
