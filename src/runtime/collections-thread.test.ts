@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { test } from 'node:test'
+import { type TestContext, test } from 'node:test'
 import { Worker } from 'node:worker_threads'
 import { createSimLog } from '../../sim/world/logger.ts'
 import { createScheduler } from '../../sim/world/scheduler.ts'
@@ -29,6 +29,23 @@ function nameOf(collection: number): string {
   return formatIndexFile({ shard, start: 0, field: 101, metric: 'L2', count: 10, sequence: 1 })
 }
 
+/** The worker ends with the test. */
+async function startViews(t: TestContext): Promise<ThreadViews> {
+  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
+  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
+  t.after(() => views.end().then(() => rm(directory, { recursive: true })))
+  return views
+}
+
+/** Opens an empty shard, and records the messages to the worker from the moment it is idle. */
+async function startIdleViews(t: TestContext) {
+  const views = await startViews(t)
+  const fields = [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })]
+  views.open(SHARD, { schema: { fields }, graphs: [], lifeSeconds: null })
+  await views.settled()
+  return { views, post: t.mock.method(Worker.prototype, 'postMessage') }
+}
+
 test('the indexes of abandoned shards are removed even if no collection is loaded', async () => {
   const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
   try {
@@ -45,94 +62,80 @@ test('the indexes of abandoned shards are removed even if no collection is loade
   }
 })
 
-test('a multi-vector search returns the hits of the individual searches', async () => {
-  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
-  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
-  try {
-    const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
-    const place = makeField(101, 'place', DataType.floatVector, { dimension: 1 })
-    const shard = shardId({ collection: 5, number: 0 })
-    views.open(shard, { schema: { fields: [key, place] }, graphs: [], lifeSeconds: null })
-    const ids = Array.from({ length: 50 }, (_, at) => BigInt(at))
-    const queries = new Uint8Array(Float32Array.from(ids, Number).buffer)
-    const vectorOf = (at: number): Uint8Array => queries.slice(at * 4, at * 4 + 4)
-    const places = ids.map((_, at) => Buffer.from(vectorOf(at)).toString('latin1'))
-    const columns = new Map([
-      [key.id, makeColumn(key, ids)],
-      [place.id, makeColumn(place, places)],
-    ])
-    const batch = encodeRecordBatch({ kind: 'rows', partition: 1, rows: { count: ids.length, columns } })
-    views.apply(shard, [extractBatch(1, u64Bytes(1n) + batch)])
-    const search = {
-      kind: 'search',
-      choice: { expression: '', values: new Map(), partitions: null },
-      field: place.id,
-      metric: 'L2',
-      limit: 3,
-      expansion: 64,
-      bounds: null,
-      groupBy: null,
-      fields: [],
-    } as const
-    for (const groupBy of [null, { field: key.id, size: 1, isStrict: true }]) {
-      const all = await views.ask(shard, { ...search, groupBy, queries, queryCount: ids.length }, 0)
-      const alone = await Promise.all(
-        ids.map((_, at) => views.ask(shard, { ...search, groupBy, queries: vectorOf(at), queryCount: 1 }, 0)),
-      )
-      assert.deepEqual(all, { kind: 'hits', ...joinHits(alone as readonly Hits[]) })
-      assert(all.kind === 'hits' && all.counts.length === ids.length && all.rows.count === 3 * ids.length)
-    }
-    const many = { ...search, queries, queryCount: ids.length }
-    const refused = await views.ask(shard, { ...many, resultBytesMax: 100 }, 0)
-    assert(refused.kind === 'needsMemory')
-    const repeated = await views.ask(shard, { ...many, resultBytesMax: refused.bytes }, 0)
-    assert.equal(repeated.kind, 'hits', 'the first refusal asks for the memory of all queries')
-  } finally {
-    await views.end()
-    await rm(directory, { recursive: true })
+test('a multi-vector search returns the hits of the individual searches', async (t) => {
+  const views = await startViews(t)
+  const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+  const place = makeField(101, 'place', DataType.floatVector, { dimension: 1 })
+  const shard = shardId({ collection: 5, number: 0 })
+  views.open(shard, { schema: { fields: [key, place] }, graphs: [], lifeSeconds: null })
+  const ids = Array.from({ length: 50 }, (_, at) => BigInt(at))
+  const queries = new Uint8Array(Float32Array.from(ids, Number).buffer)
+  const vectorOf = (at: number): Uint8Array => queries.slice(at * 4, at * 4 + 4)
+  const places = ids.map((_, at) => Buffer.from(vectorOf(at)).toString('latin1'))
+  const columns = new Map([
+    [key.id, makeColumn(key, ids)],
+    [place.id, makeColumn(place, places)],
+  ])
+  const batch = encodeRecordBatch({ kind: 'rows', partition: 1, rows: { count: ids.length, columns } })
+  views.apply(shard, [extractBatch(1, u64Bytes(1n) + batch)])
+  const search = {
+    kind: 'search',
+    choice: { expression: '', values: new Map(), partitions: null },
+    field: place.id,
+    metric: 'L2',
+    limit: 3,
+    expansion: 64,
+    bounds: null,
+    groupBy: null,
+    fields: [],
+  } as const
+  for (const groupBy of [null, { field: key.id, size: 1, isStrict: true }]) {
+    const all = await views.ask(shard, { ...search, groupBy, queries, queryCount: ids.length }, 0)
+    const alone = await Promise.all(
+      ids.map((_, at) => views.ask(shard, { ...search, groupBy, queries: vectorOf(at), queryCount: 1 }, 0)),
+    )
+    assert.deepEqual(all, { kind: 'hits', ...joinHits(alone as readonly Hits[]) })
+    assert(all.kind === 'hits' && all.counts.length === ids.length && all.rows.count === 3 * ids.length)
   }
+  const many = { ...search, queries, queryCount: ids.length }
+  const refused = await views.ask(shard, { ...many, resultBytesMax: 100 }, 0)
+  assert(refused.kind === 'needsMemory')
+  const repeated = await views.ask(shard, { ...many, resultBytesMax: refused.bytes }, 0)
+  assert.equal(repeated.kind, 'hits', 'the first refusal asks for the memory of all queries')
 })
 
-test('a failed read leaves the view intact', async () => {
-  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
-  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
-  try {
-    const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
-    const shard = shardId({ collection: 5, number: 0 })
-    views.open(shard, { schema: { fields: [key] }, graphs: [], lifeSeconds: null })
-    const rows = { count: 2, columns: new Map([[key.id, makeColumn(key, [1n, 2n])]]) }
-    views.apply(shard, [
-      extractBatch(1, u64Bytes(1n) + encodeRecordBatch({ kind: 'rows', partition: 1, rows })),
-    ])
-    const choice = { expression: '', values: new Map(), partitions: null }
-    const question = {
-      metric: 'L2',
-      queries: new Uint8Array(8),
-      queryCount: 1,
-      limit: 1,
-      expansion: 1,
-    } as const
-    const unknown = {
-      ...question,
-      kind: 'search',
-      choice,
-      field: 999,
-      bounds: null,
-      groupBy: null,
-      fields: [],
-    } as const
-    await assert.rejects(views.ask(shard, unknown, 0), /falsy/)
-    assert.deepEqual(await views.ask(shard, { kind: 'count', choice }, 0), { kind: 'count', count: 2 })
-  } finally {
-    await views.end()
-    await rm(directory, { recursive: true })
-  }
+test('a failed read leaves the view intact', async (t) => {
+  const views = await startViews(t)
+  const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
+  const shard = shardId({ collection: 5, number: 0 })
+  views.open(shard, { schema: { fields: [key] }, graphs: [], lifeSeconds: null })
+  const rows = { count: 2, columns: new Map([[key.id, makeColumn(key, [1n, 2n])]]) }
+  views.apply(shard, [
+    extractBatch(1, u64Bytes(1n) + encodeRecordBatch({ kind: 'rows', partition: 1, rows })),
+  ])
+  const choice = { expression: '', values: new Map(), partitions: null }
+  const question = {
+    metric: 'L2',
+    queries: new Uint8Array(8),
+    queryCount: 1,
+    limit: 1,
+    expansion: 1,
+  } as const
+  const unknown = {
+    ...question,
+    kind: 'search',
+    choice,
+    field: 999,
+    bounds: null,
+    groupBy: null,
+    fields: [],
+  } as const
+  await assert.rejects(views.ask(shard, unknown, 0), /falsy/)
+  assert.deepEqual(await views.ask(shard, { kind: 'count', choice }, 0), { kind: 'count', count: 2 })
 })
 
 test('a write and a read overtake a long scan, which keeps its snapshot and reports the field to index', async (t) => {
-  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
-  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
-  t.after(() => views.end().then(() => rm(directory, { recursive: true })))
+  const views = await startViews(t)
   const key = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
   const fields = [key, makeField(101, 'meta', DataType.json)]
   views.open(SHARD, definitionOf({ fields }, []))
@@ -164,74 +167,44 @@ test('end() lets the worker exit by itself, and pending reads fail with a tempor
   assert.equal(await exitCode, 0)
 })
 
-test('reads that start together reach an idle worker in one message', async ({ mock }) => {
-  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
-  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
-  try {
-    const fields = [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })]
-    views.open(SHARD, { schema: { fields }, graphs: [], lifeSeconds: null })
-    await views.settled()
-    const post = mock.method(Worker.prototype, 'postMessage')
-    const reads = Array.from({ length: 8 }, () => views.ask(SHARD, { kind: 'count', choice: where('') }, 0))
-    for (const reply of await Promise.all(reads)) assert.deepEqual(reply, { kind: 'count', count: 0 })
-    assert.equal(post.mock.callCount(), 1)
-  } finally {
-    await views.end()
-    await rm(directory, { recursive: true })
-  }
+test('reads that start together reach an idle worker in one message', async (t) => {
+  const { views, post } = await startIdleViews(t)
+  const reads = Array.from({ length: 8 }, () => views.ask(SHARD, { kind: 'count', choice: where('') }, 0))
+  for (const reply of await Promise.all(reads)) assert.deepEqual(reply, { kind: 'count', count: 0 })
+  assert.equal(post.mock.callCount(), 1)
 })
 
-test('a pin and its end travel with the next message to the worker', async ({ mock }) => {
-  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
-  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
-  try {
-    const fields = [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })]
-    views.open(SHARD, { schema: { fields }, graphs: [], lifeSeconds: null })
-    await views.settled()
-    mock.timers.enable({ apis: ['setTimeout'] })
-    const post = mock.method(Worker.prototype, 'postMessage')
-    const read = async () =>
-      (await views.ask(SHARD, { kind: 'count', choice: where(''), snapshot: SNAPSHOT }, 0)).kind
-    views.pin(SNAPSHOT.id, [])
-    await new Promise(setImmediate)
-    assert.deepEqual([await read(), post.mock.callCount()], ['count', 1])
-    views.unpin(SNAPSHOT.id)
-    await new Promise(setImmediate)
-    assert.equal(post.mock.callCount(), 1)
-    // Without another message, the timer sends it.
-    mock.timers.runAll()
-    assert.deepEqual([post.mock.callCount(), await read()], [2, 'refused'])
-  } finally {
-    await views.end()
-    await rm(directory, { recursive: true })
-  }
+test('a pin and its end travel with the next message to the worker', async (t) => {
+  const { views, post } = await startIdleViews(t)
+  t.mock.timers.enable({ apis: ['setTimeout'] })
+  const read = async () =>
+    (await views.ask(SHARD, { kind: 'count', choice: where(''), snapshot: SNAPSHOT }, 0)).kind
+  views.pin(SNAPSHOT.id, [])
+  await new Promise(setImmediate)
+  assert.deepEqual([await read(), post.mock.callCount()], ['count', 1])
+  views.unpin(SNAPSHOT.id)
+  await new Promise(setImmediate)
+  assert.equal(post.mock.callCount(), 1)
+  // Without another message, the timer sends it.
+  t.mock.timers.runAll()
+  assert.deepEqual([post.mock.callCount(), await read()], [2, 'refused'])
 })
 
-test('the reads of a snapshot that start together reach an idle worker in one message', async ({ mock }) => {
-  const directory = await mkdtemp(path.join(tmpdir(), 'holdfast-indexes-'))
-  const views = new ThreadViews(directory, createSimLog(createScheduler()).logger('node'))
-  try {
-    const fields = [makeField(100, 'id', DataType.int64, { isPrimaryKey: true })]
-    views.open(SHARD, { schema: { fields }, graphs: [], lifeSeconds: null })
-    await views.settled()
-    const post = mock.method(Worker.prototype, 'postMessage')
-    const limits = { number: 0, clusterVersion: 0, nowMs: 0, clockOffsetMs: 0, resultBytesMax: 0 }
-    const request = {
-      kind: 'forwarded',
-      read: '',
-      isSearch: false,
-      shard: SHARD,
-      snapshot: SNAPSHOT,
-      ...limits,
-    } as const
-    views.pin(SNAPSHOT.id, [])
-    await Promise.all([views.ask(SHARD, request, 0), views.ask(SHARD, request, 0)])
-    assert.deepEqual(
-      post.mock.calls.map(({ arguments: [messages] }) => (messages as unknown[]).length),
-      [3],
-    )
-  } finally {
-    await views.end()
-    await rm(directory, { recursive: true })
-  }
+test('the reads of a snapshot that start together reach an idle worker in one message', async (t) => {
+  const { views, post } = await startIdleViews(t)
+  const limits = { number: 0, clusterVersion: 0, nowMs: 0, clockOffsetMs: 0, resultBytesMax: 0 }
+  const request = {
+    kind: 'forwarded',
+    read: '',
+    isSearch: false,
+    shard: SHARD,
+    snapshot: SNAPSHOT,
+    ...limits,
+  } as const
+  views.pin(SNAPSHOT.id, [])
+  await Promise.all([views.ask(SHARD, request, 0), views.ask(SHARD, request, 0)])
+  assert.deepEqual(
+    post.mock.calls.map(({ arguments: [messages] }) => (messages as unknown[]).length),
+    [3],
+  )
 })
