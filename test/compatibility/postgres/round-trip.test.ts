@@ -89,6 +89,7 @@ test('from PostgreSQL to Holdfast, SQLite and Holdfast again', async (t) => {
       assert.deepEqual(await run(['tables', 'list', '--json']), before, 'the declarations change nothing')
       assert.deepEqual((await db.tables.list()).sort(), Object.keys(tables).sort())
       await checkTables(tables)
+      await checkVectors(db, tables)
       await checkOrders(db, sql)
     })
 })
@@ -147,12 +148,13 @@ async function checkDryRun({ db, run }: CliNode, url: string): Promise<void> {
     /not copied: CREATE INDEX local_index/,
     /not copied: constraint .* of partition log_all/,
     /not copied: view mails/,
+    /index lower_mail ignores case by Unicode's case folding/,
     /column userId: becomes the field id/,
     /numeric is stored as text/,
     /orders: checking the rows \[#+-+\]/,
   ])
     assert.match(err, note)
-  assert.doesNotMatch(err, /lower_mail|FOREIGN KEY/)
+  assert.doesNotMatch(err, /INDEX lower_mail|FOREIGN KEY/)
   assert.deepEqual(await db.tables.list(), [])
 }
 
@@ -173,7 +175,7 @@ async function checkPasswords({ run }: CliNode, url: string): Promise<void> {
   }
 }
 
-async function checkTables({ types, user, docs, log, shop_Order_Lines: lines }: Tables): Promise<void> {
+async function checkTables({ types, user, log, shop_Order_Lines: lines }: Tables): Promise<void> {
   const [full = {}, empty = {}] = await types.get([1, 2])
   for (const [at, [type, , declared, value]] of COLUMN_CASES.entries()) {
     assert.deepEqual([full[`c${at}`], empty[`c${at}`]], [value, null], `c${at} ${type}`)
@@ -208,12 +210,15 @@ async function checkTables({ types, user, docs, log, shop_Order_Lines: lines }: 
     { id: 1, n: 1 },
     { id: 2, n: 1 },
   ])
-  assert.deepEqual(await docs.search([0.1, 4], { vectorField: 'vector', fields: ['*'] }), [
-    {
-      id: 'a',
-      score: 4,
-      row: { id: 'a', vector: [Math.fround(0.1), 2], half: [0.5], words: { 0: 0.5, 8: 2 } },
-    },
+}
+
+/** The declaration has only the first vector field. A handle without a schema returns all three. */
+async function checkVectors(db: Database, { docs }: Tables): Promise<void> {
+  const options = { vectorField: 'vector', fields: ['*'] }
+  const row = { id: 'a', vector: [Math.fround(0.1), 2] }
+  assert.deepEqual(await docs.search([0.1, 4], options), [{ id: 'a', score: 4, row }])
+  assert.deepEqual(await db.tables.get('docs').search([0.1, 4], options), [
+    { id: 'a', score: 4, row: { ...row, half: [0.5], words: { 0: 0.5, 8: 2 } } },
   ])
 }
 
