@@ -1,13 +1,13 @@
-"""Prints the tokens of the reference Jieba, or the stems of Snowball's C library."""
+"""Prints the tokens of the reference Jieba, or the stems of Snowball's own Python library."""
 
 import json
 import sys
 
-import Stemmer
+import snowballstemmer
 
 task = json.load(sys.stdin.buffer)
 if "words" in task:
-    result = {language: Stemmer.Stemmer(language).stemWords(words) for language, words in task["words"].items()}
+    result = {language: snowballstemmer.stemmer(language).stemWords(words) for language, words in task["words"].items()}
 else:
     import jieba
 
