@@ -18,12 +18,16 @@ test('commits that a handle has divided by a former shard key keep their order',
     // The balancer moves the upper half of the buckets to the second group.
     await scenario.wait(5_000)
     const [low, high] = [true, false].map((isLow) => TENANTS.find((one) => bucketOf(one) < 8 === isLow))
+    // Each commit overwrites a row of the commit before it, so the rows show any change of their order.
     const burst = () =>
       Promise.all(
         [high, high, low, high].map((tenant, n) =>
           db
             .atomic()
-            .upsertRows('rows', [{ tenant, id: 1, n }])
+            .upsertRows(
+              'rows',
+              [n, n + 1].map((id) => ({ tenant, id, n })),
+            )
             .commit(),
         ),
       )
@@ -31,5 +35,8 @@ test('commits that a handle has divided by a former shard key keep their order',
     await other.tables.drop('rows')
     const rows = await other.tables.create('rows', PLAIN)
     await burst()
-    assert.equal((await rows.get([1]))[0]?.n, 3)
+    assert.deepEqual(
+      (await rows.get([0, 1, 2, 3])).map(({ n }) => n),
+      [0, 1, 2, 3],
+    )
   }))
