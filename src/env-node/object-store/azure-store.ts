@@ -85,7 +85,10 @@ class AzureDriver implements ObjectDriver {
       body.destroy()
       throw refuseWhole(this.#location, key, sizeBytes)
     }
-    return readBody(body, abortSignal, onBytes)
+    return readBody(body, abortSignal, onBytes).catch((error: Error) => {
+      // The SDK reports a download that ends early as a plain error, without a code or the socket's error.
+      throw Object.assign(new Error(error.message), { code: 'IncompleteBody' })
+    })
   }
 
   async head(key: string, abortSignal: AbortSignal): Promise<StoredObject> {
