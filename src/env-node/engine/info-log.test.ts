@@ -15,10 +15,9 @@ test('a message that RocksDB writes during a trim leaves no zeros in the next co
   await using rocksdb = await open(path, 'w')
   await rocksdb.write('flushed\n'.repeat(40_000))
   const prototype = Object.getPrototypeOf(rocksdb) as FileHandle
-  const { truncate } = prototype
   async function writeAndTruncate(this: FileHandle, length?: number): Promise<void> {
     await rocksdb.write('compacted\n')
-    await truncate.call(this, length)
+    await this.truncate(length)
   }
   const race = t.mock.method(prototype, 'truncate', writeAndTruncate, { times: 1 })
 
