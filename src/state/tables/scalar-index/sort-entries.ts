@@ -1,4 +1,5 @@
 /** Sorts and merges index entries by key. Both are stable, so the entries of one key stay in row order. */
+import assert from 'node:assert/strict'
 import type { Task } from '../task.ts'
 import type { IndexKeys } from './index-keys.ts'
 
@@ -204,6 +205,7 @@ export function gallop(
 ): number {
   // Open ranges and ascending inserts reach the end of the run.
   if (from === to || isBefore(run[to - 1] as number)) return to
+  assert(expected > 0, 'a search must advance')
   let low = from
   let high = from + expected - 1
   for (let stride = expected; high < to && isBefore(run[high] as number); stride *= 4) {
