@@ -82,4 +82,6 @@ export const FEATURE_VERSIONS = {
   references: 12,
   /** The write guards `round` and `follows`, and the peer request that forwards a frame to the leader's commit queue. */
   pipelinedRounds: 12,
+  /** The catalog refuses the changes of a superseded attempt, and keeps the receipt of a change that has no effect. */
+  attemptFences: 12,
 } as const

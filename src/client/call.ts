@@ -36,7 +36,8 @@ export type Request<Host, Result> = {
    * - `unsafe`: retried only if the attempt is known not to have been executed.
    */
   readonly kind: 'read' | 'once' | 'idempotent' | 'unsafe'
-  readonly send: (host: Host, remainingMs: number) => Promise<Result>
+  /** `lostAttempts` counts the earlier attempts that ended with an unknown outcome, and that a host may still be executing. */
+  readonly send: (host: Host, remainingMs: number, lostAttempts: number) => Promise<Result>
   readonly classify: (result: PromiseSettledResult<Result>) => Verdict
   /** The size of a write. A large one is not repeated while its host passes it on. */
   readonly bytes?: number
@@ -90,7 +91,7 @@ export class Call<Host extends Endpoint, Result> {
   #watch: Timer | null = null
   /** The repeats that this call has taken from the budget. */
   #repeats = 0
-  #mayHaveExecuted = false
+  #lostAttempts = 0
   #isDone = false
 
   constructor(context: FailoverContext<Host>, request: Request<Host, Result>) {
@@ -138,7 +139,7 @@ export class Call<Host extends Endpoint, Result> {
   readonly #onAbort = (): void => this.abort('closed', 'the caller aborted it')
 
   get #isInDoubt(): boolean {
-    return this.#mayHaveExecuted || this.#running.size > 0
+    return this.#lostAttempts > 0 || this.#running.size > 0
   }
 
   #startRound(): void {
@@ -160,7 +161,7 @@ export class Call<Host extends Endpoint, Result> {
     this.#attempts += 1
     this.#running.set(host, startedMs)
     pool.countAttempt(host, operation, 1)
-    send(host, Math.max(1, Math.ceil(this.#endMs - startedMs))).then(
+    send(host, Math.max(1, Math.ceil(this.#endMs - startedMs)), this.#lostAttempts).then(
       (value) => this.#settled(host, { status: 'fulfilled', value }),
       (reason: unknown) => this.#settled(host, { status: 'rejected', reason }),
     )
@@ -274,7 +275,7 @@ export class Call<Host extends Endpoint, Result> {
       emit('retry', { host: host.name, operation, error })
       return
     }
-    if (verdict === 'unknown') this.#mayHaveExecuted = true
+    if (verdict === 'unknown') this.#lostAttempts += 1
     if (verdict === 'unknown' && kind === 'unsafe') this.abort('outcomeUnknown', 'it is not safe to retry')
     else if (this.#hasRetriedEnough() && verdict === 'unavailable')
       this.abort(

@@ -64,6 +64,18 @@ export class RequestIds {
   }
 }
 
+/**
+ * The request ID of one attempt of an idempotent call. The call is a session of its own, whose sequence numbers its attempts.
+ * The nodes ignore the start time of that session.
+ */
+export function attemptId(call: string, number: number): RequestId {
+  return {
+    session: call,
+    words: () => ['HOLDFAST.ONCE', call, ...[1, number, number].map(String)],
+    release: () => {},
+  }
+}
+
 function openSession(id: string, startedMs: number): Session {
   return { id, startedMs, released: new Set(), next: 1, lowest: 1 }
 }

@@ -8,7 +8,10 @@ import type { DedupTag } from '../../state/keys/command.ts'
 export type CallOptions = {
   /** The Milvus database that collection and snapshot operations use. */
   readonly database: string
-  /** Equal in all attempts of one remote call, which may run on several nodes at once. Null: the call is not retried. */
+  /**
+   * Equal in all attempts of one remote call, which may run on several nodes at once. For an `idempotent` operation, `sequence`
+   * numbers the attempts instead. Null: the call is not retried.
+   */
   readonly requestId: DedupTag | null
   /** Aborts when the caller stops waiting. */
   readonly signal: CancelSignal | undefined

@@ -15,6 +15,7 @@ import {
   newestVersion,
   type OfCollection,
 } from '../../server/tables/service/call.ts'
+import type { CallAttempt } from '../../server/tables/service/call-attempt.ts'
 import type {
   AuthenticatedContext,
   BriefResult,
@@ -62,11 +63,12 @@ export class ServiceClient {
     admit: RequestWindow,
     methods: readonly string[],
     valueCount = 0,
+    attempt?: CallAttempt,
   ) {
     const requestId = tag === null ? undefined : `${bytesToBuffer(tag.id).toString('hex')}:${tag.sequence}`
     this.forwardsReads = acceptsEncoded === true && (bytes ?? 0) <= BATCHED_READS_MAX * FORWARDED_BYTES_MAX
     this.#service = service
-    this.#context = { principal, origin, signal, requestId, lease, valueCount, loadsOnUse: true }
+    this.#context = { principal, origin, signal, requestId, lease, valueCount, attempt, loadsOnUse: true }
     this.#database = database
     this.#bytes = bytes
     this.#admit = admit

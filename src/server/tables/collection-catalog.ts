@@ -12,7 +12,7 @@ import { toWideJson } from '../../base/json/wide-json.ts'
 import type { Group } from '../../replica/group/group.ts'
 import type { ControlCommand, ControlReply } from '../../state/machines/control-machine.ts'
 import { type CatalogUpdate, entriesOf, headerOf } from '../../state/tables/catalog/catalog-records.ts'
-import type { CollectionsChange, RefusalKind } from '../../state/tables/catalog/change.ts'
+import type { AttemptedChange, CollectionsChange, RefusalKind } from '../../state/tables/catalog/change.ts'
 import type { Collection, Collections } from '../../state/tables/catalog/collections.ts'
 import type { ReadPositions } from '../../state/tables/catalog/row-marks.ts'
 import { WordedError, type Wording } from '../../state/tables/request/library-wording.ts'
@@ -30,6 +30,7 @@ const ID_BLOCK = 1_000_000
 const REPEATABLE: ReadonlySet<CollectionsChange['kind']> = new Set([
   'allocateRowIds',
   'forgetDropped',
+  'fenceAttempts',
   'constrain',
   'beginRebuild',
   'rebuild',
@@ -152,7 +153,7 @@ export class CollectionCatalog {
    * Returns a catalog that includes the change, and possibly later ones. With `collectionId`,
    * the change applies only to that collection.
    */
-  async change(change: CollectionsChange, collectionId?: number): Promise<Collections> {
+  async change(change: AttemptedChange, collectionId?: number): Promise<Collections> {
     const version = this.#learn(await this.#propose(change, collectionId))
     // The change has been applied, so the error must not tell the client that a retry is safe.
     await this.#catchUp(version).catch((cause: unknown) => {
@@ -161,7 +162,7 @@ export class CollectionCatalog {
     return this.#known
   }
 
-  async #propose(change: CollectionsChange, collectionId?: number): Promise<ControlReply> {
+  async #propose(change: AttemptedChange, collectionId?: number): Promise<ControlReply> {
     if (toWideJson(change).length > CHANGE_CHARS_MAX)
       throw new ChangeRefused(
         'invalid',

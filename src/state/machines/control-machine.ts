@@ -18,9 +18,14 @@ import {
 import { AccessRefused } from '../auth/edits.ts'
 import { type ClusterCommand, type ClusterReply, createClusterMachine } from '../cluster/cluster-machine.ts'
 import { exceededSize } from '../tables/catalog/catalog-limits.ts'
-import { type CollectionsChange, type Refusal, refuse } from '../tables/catalog/change.ts'
+import {
+  type AttemptedChange,
+  type CollectionsChange,
+  type Refusal,
+  refuse,
+} from '../tables/catalog/change.ts'
 import { changeCollections, notFound } from '../tables/catalog/change-collections.ts'
-import { lookUpChange } from '../tables/catalog/change-receipts.ts'
+import { lookUpAttempt, lookUpChange } from '../tables/catalog/change-receipts.ts'
 import { type Collections, collectionNamed } from '../tables/catalog/collections.ts'
 import { withFormerNames } from '../tables/catalog/former-names.ts'
 import { answer, type CatalogQuery, type CatalogReply, readCatalog } from '../tables/catalog/read-catalog.ts'
@@ -46,7 +51,7 @@ import {
 
 type ChangeCommand = {
   readonly kind: 'changeCollections'
-  readonly change: CollectionsChange
+  readonly change: AttemptedChange
   /** Absent in entries of earlier builds, which must replay with their original behaviour. */
   readonly setsScope?: true
   /** The collection that the change was authorized on. The change is refused if its name now refers to another. */
@@ -68,6 +73,9 @@ export type ControlReply =
   ClusterReply | CollectionsReply | CollectionSnapshotReply | AccessReply | HistoryReply | ClusterKeyReply
 
 const NO_GRANTS = { kind: 'mapped', revision: 0, writes: [] } as const
+const SUPERSEDED = refused(
+  refuse('invalid', 'the client has repeated this call, so this attempt was stopped'),
+)
 const MISDIRECTED = refused(refuse('invalid', 'a catalog read was sent as a write, or a write as a read'))
 
 export function createControlMachine(): Machine<ControlCommand, ControlReply> {
@@ -79,7 +87,9 @@ export function createControlMachine(): Machine<ControlCommand, ControlReply> {
     if (command.kind === 'skipIds') return skipIds(view)
     if (command.kind === 'setClusterKey') return setClusterKey(view, command)
     if (!isOfCollections(command)) return cluster.execute(view, command, context)
-    return command.kind === 'changeCollections' ? change(view, command, inWallTime(context)) : MISDIRECTED
+    return command.kind === 'changeCollections'
+      ? changeAsAttempt(view, command, inWallTime(context))
+      : MISDIRECTED
   }
   return {
     ...cluster,
@@ -147,6 +157,18 @@ function executeAccess(
   return found.kind === 'need' ? found : executeAccessCommand(view, command, found.collections.version)
 }
 
+function changeAsAttempt(
+  view: MachineView,
+  command: ChangeCommand,
+  context: Context,
+): Done<ControlReply> | Need {
+  const attempt = lookUpAttempt(view, command.change.attempt)
+  if (attempt.kind === 'need') return attempt
+  if (attempt.kind === 'superseded') return SUPERSEDED
+  const outcome = change(view, command, context)
+  return outcome.kind === 'need' ? outcome : { ...outcome, writes: [...outcome.writes, ...attempt.writes] }
+}
+
 function change(
   view: MachineView,
   { change: wanted, setsScope, collectionId, read }: ChangeCommand,
@@ -167,11 +189,15 @@ function change(
   const outcome = changeCollections(before, wanted, timeMs)
   if ('refusal' in outcome) return refused(outcome)
   if (outcome.collections === before)
-    return answer(
-      workingSet.head === null
-        ? { kind: 'collections', collections: before }
-        : { kind: 'collectionsVersion', version: before.version },
-    )
+    return {
+      ...answer<ControlReply>(
+        workingSet.head === null
+          ? { kind: 'collections', collections: before }
+          : { kind: 'collectionsVersion', version: before.version },
+      ),
+      // A delayed copy of this change would have an effect after a later change, so it needs the receipt too.
+      writes: context.machineVersion < FEATURE_VERSIONS.attemptFences ? [] : receipt.writes,
+    }
   const after =
     context.machineVersion < FEATURE_VERSIONS.nameChanges
       ? outcome.collections

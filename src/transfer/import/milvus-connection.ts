@@ -4,6 +4,7 @@
  * Failure model: a status other than success rejects with `MilvusRefusal`. `retry` repeats an idempotent call through a failover.
  */
 import { Buffer } from 'node:buffer'
+import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { StorageError } from '../../base/errors/errors.ts'
@@ -12,6 +13,7 @@ import { connectGrpc, type GrpcClient } from '../../cli-support/grpc-client.ts'
 import type { TlsSettings } from '../../client/tls-socket.ts'
 import type { Address } from '../../env/network.ts'
 import type { Status } from '../../milvus/status.ts'
+import { ATTEMPT_HEADER } from '../../server/tables/service/call-attempt.ts'
 import { inLibraryTerms, LIBRARY_WORDING_HEADER } from '../../state/tables/request/library-wording.ts'
 
 const SERVICES = {
@@ -25,6 +27,8 @@ const RETRY_PAUSE_MS = 500
 /** These methods check every row of a table against a constraint, which can take longer than the timeout of other calls. */
 const VALIDATING_METHODS = ['CreateIndex', 'AddReference']
 const VALIDATION_TIMEOUT_MS = 3_600_000
+/** These methods change the catalog. A lost attempt of one must not undo a later step, so each attempt has a number. */
+const CATALOG_CHANGE = /^(Create|Drop|Alter|Add|Load|Release)/
 /** The write may not have been applied, or not by every shard. */
 const UNCERTAIN_WRITE = /^\d+ (outcomeUnknown|partlyWritten):|: no row was written: /
 const PERMISSION_DENIED = 7
@@ -82,11 +86,15 @@ export class MilvusConnection {
     throw new MilvusRefusal(status, needsRewording ? inLibraryTerms(status.reason) : status.reason)
   }
 
-  async retry<Reply = unknown>(...call: Parameters<MilvusConnection['call']>): Promise<Reply> {
+  async retry<Reply = unknown>(
+    ...[method, request, service, headers]: Parameters<MilvusConnection['call']>
+  ): Promise<Reply> {
     const deadlineMs = performance.now() + RETRY_TIMEOUT_MS
-    for (;;) {
+    const callId = randomUUID()
+    for (let number = 1; ; number++) {
+      const attempt = CATALOG_CHANGE.test(method) && { [ATTEMPT_HEADER]: `${callId} ${number}` }
       try {
-        return await this.call<Reply>(...call)
+        return await this.call<Reply>(method, request, service, { ...headers, ...attempt })
       } catch (error) {
         if (!isTemporary(error) || performance.now() > deadlineMs || this.#clients.size === 0) throw error
         await sleep(RETRY_PAUSE_MS)

@@ -25,6 +25,7 @@ import {
 } from '../../../state/tables/request/request-error.ts'
 import { ChangeRefused } from '../../tables/collection-catalog.ts'
 import type { Metadata, PortContext } from '../../tables/service/call.ts'
+import { CallAttempt } from '../../tables/service/call-attempt.ts'
 import {
   type AuthenticatedContext,
   type CallDispatcher,
@@ -114,6 +115,7 @@ export function createMilvusService(
         return await execute(name, request, {
           principal,
           metadata,
+          attempt: CallAttempt.fromHeader(metadata),
           valueCount: countValues(request),
           ...context,
         })

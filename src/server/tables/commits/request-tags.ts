@@ -109,6 +109,11 @@ async function digest(
 }
 
 /** The receipt ID of a catalog change or a commit. It is random if the client does not retry, so that the node itself still can. */
-export function changeReceipt({ requestId, random }: Call): string {
-  return requestId === undefined ? randomHex(random, ID_CHARS / 2) : sha256Hex(requestId).slice(0, ID_CHARS)
+export function changeReceipt(call: Call): string {
+  return call.requestId === undefined ? randomReceipt(call) : sha256Hex(call.requestId).slice(0, ID_CHARS)
+}
+
+/** The receipt ID of a change that only this node repeats, such as one step of a call. */
+export function randomReceipt({ random }: Call): string {
+  return randomHex(random, ID_CHARS / 2)
 }

@@ -4,7 +4,6 @@
  * Failure model: an interrupted `requireField` leaves a field that refuses new nulls. Calling it again validates or relaxes the field.
  */
 
-import { randomHex } from '../../../env/random.ts'
 import {
   type Collection,
   collectionWithId,
@@ -16,6 +15,7 @@ import { everyRow } from '../../../state/tables/executor/unique-rows.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
 import { acceptsNull, type Field } from '../../../state/tables/schema.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { randomReceipt } from '../commits/request-tags.ts'
 import { requestShardErasure } from '../compaction/merge-record.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { attemptOn } from '../statements/shard-attempt.ts'
@@ -24,8 +24,6 @@ import { type Call, newestVersion } from './call.ts'
 import { fenceWriters } from './define-constraints.ts'
 import { requireLoaded } from './read-rows.ts'
 
-const RECEIPT_BYTES = 16
-
 /** Resolves with the collection as it is afterwards. */
 export async function alterSchema(
   call: Call,
@@ -33,14 +31,13 @@ export async function alterSchema(
   change: SchemaChange,
 ): Promise<Collection> {
   const { id, database, name } = newestVersion(call, collection)
-  const receipt = randomHex(call.random, RECEIPT_BYTES)
   const catalog = await call.catalog.change({
     kind: 'changeSchema',
     database,
     collection: name,
     id,
     change,
-    receipt,
+    receipt: randomReceipt(call),
   })
   return collectionWithId(catalog, id) ?? collection
 }

@@ -38,6 +38,7 @@ import {
   type OfCollection,
   type PortContext,
 } from './call.ts'
+import type { CallAttempt } from './call-attempt.ts'
 import { EarlySequences } from './early-sequences.ts'
 import { LeasedReader } from './leased-reader.ts'
 import { LOADS_ON_USE_HEADER, loadRestored } from './load-on-use.ts'
@@ -68,6 +69,8 @@ export type AuthenticatedContext = PortContext & {
   readonly metadata?: Metadata | undefined
   /** Set by the library: see load-on-use.ts. */
   readonly loadsOnUse?: true
+  /** Set for a schema call that its client may repeat. */
+  readonly attempt?: CallAttempt | undefined
 }
 
 const NO_METADATA: Metadata = () => undefined
@@ -112,7 +115,8 @@ export function createCallDispatcher(
       return enter(context, (call) => {
         if (TRACKED_METHODS.has(method))
           call.tracked = activity?.begin(method, call, namedCollection(call, request))
-        const outcome = retryIfStale(authorized(method, action), call, request, context, [
+        const step = context.attempt?.step(action) ?? action
+        const outcome = retryIfStale(authorized(method, step), call, request, context, [
           request as OfCollection,
         ])
         if (call.tracked) activity?.endWith(call.tracked, outcome, context.signal)

@@ -29,6 +29,7 @@ import { shardKeyOf } from '../../../state/tables/sharding.ts'
 import type { Key } from '../../../state/tables/values/cells.ts'
 import { keysInBlock, toBlock } from '../../../state/tables/values/row-block.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
+import { randomReceipt } from '../commits/request-tags.ts'
 import { writeDirectly } from '../queue/shard-steps.ts'
 import { GatewayStore, runOnGateway } from '../statements/gateway-store.ts'
 import { attemptOn } from '../statements/shard-attempt.ts'
@@ -168,7 +169,7 @@ export async function constrain(
 ): Promise<Collection> {
   const { id, database, name } = collection
   try {
-    const target = { database, collection: name, id }
+    const target = { database, collection: name, id, receipt: randomReceipt(call) }
     const changed = await call.catalog.change(
       isReferenceChange(change)
         ? { kind: 'refer', change, ...target }

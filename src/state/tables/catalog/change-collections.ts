@@ -68,6 +68,8 @@ export function changeCollections(
       return {
         collections: { ...collections, dropped: collections.dropped.filter(({ id }) => id !== change.id) },
       }
+    case 'fenceAttempts':
+      return { collections }
     default: {
       const collection = collectionNamed(collections, change.database, change.collection)
       // The collection may have been dropped by an earlier attempt of the same request.
@@ -92,6 +94,7 @@ type CollectionChange = Exclude<
       | 'createCollection'
       | 'dropAlias'
       | 'forgetDropped'
+      | 'fenceAttempts'
       | 'beginRebuild'
       | 'rebuild'
       | 'allocateRowIds'

@@ -15,8 +15,14 @@ import type {
 
 type OfCollection = { readonly database: string; readonly collection: string }
 
-/** With a `receipt`, a change of names applies once however often it is proposed (change-receipts.ts). */
+/** With a `receipt`, a change applies once however often it is proposed (change-receipts.ts). */
 type Deduplicated = { readonly receipt?: string }
+
+/** One attempt of a call that its client may repeat. `call` is a hexadecimal digest, and `number` starts at 1. */
+export type Attempt = { readonly call: string; readonly number: number }
+
+/** A change with an `attempt` is refused once a later attempt of its call has begun (change-receipts.ts). */
+export type AttemptedChange = CollectionsChange & { readonly attempt?: Attempt }
 
 export type Creation = OfCollection & {
   readonly kind: 'createCollection'
@@ -104,9 +110,11 @@ export type CollectionsChange =
       readonly remove: readonly string[]
     })
   /** Applies only if the name still refers to the collection `id`. */
-  | (OfCollection & { readonly kind: 'constrain'; readonly id: number; readonly change: ConstraintChange })
+  | (OfCollection &
+      Deduplicated & { readonly kind: 'constrain'; readonly id: number; readonly change: ConstraintChange })
   /** As `constrain`. It also changes the parent of the reference. */
-  | (OfCollection & { readonly kind: 'refer'; readonly id: number; readonly change: ReferenceChange })
+  | (OfCollection &
+      Deduplicated & { readonly kind: 'refer'; readonly id: number; readonly change: ReferenceChange })
   | (OfCollection &
       Deduplicated & { readonly kind: 'changeSchema'; readonly id: number; readonly change: SchemaChange })
   /** Null `partitions` means all, including future ones. */
@@ -137,6 +145,8 @@ export type CollectionsChange =
   | { readonly kind: 'allocateRowIds'; readonly count: number }
   /** Removes a dropped collection from the catalog. Proposed once the records of all its shards have been removed. */
   | { readonly kind: 'forgetDropped'; readonly id: number }
+  /** Changes no collection. A retry proposes it to store the fence of its `attempt`. */
+  | { readonly kind: 'fenceAttempts' }
 
 export type RefusalKind =
   | 'databaseNotFound'
