@@ -348,7 +348,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'transactions-read-row-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-counted-row-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-equality-unwatched': { file: PROGRAMS, title: 'a filter watches' },
-  'transactions-range-unwatched': { file: PROGRAMS, title: 'a filter watches' },
+  'transactions-range-unwatched': {
+    file: 'src/state/tables/executor/execute.test.ts',
+    title: 'a filter without an equality',
+  },
   'read-snapshot-exceeds-limit': {
     file: 'src/server/views/view-pins.test.ts',
     title: 'beyond the memory limit',

@@ -23,3 +23,32 @@ test('a gateway without replicas leaves a frozen replica within half a second', 
       await wait(1_000)
     }
   }))
+
+test('a gateway without replicas leaves a replica that is cut off from its leader within half a second', () =>
+  runConnected({ seed: 'lagging replica', nodes: 4 }, async ({ cluster, connect, wait }) => {
+    const replicaOn = ({ replicas }: SimNode) => replicas.find(({ group }) => group === 1)
+    const holders = cluster.nodes.filter(replicaOn)
+    const gateway = cluster.nodes.find((node) => !holders.includes(node)) as SimNode
+    const db = await connect(gateway.host, { attemptTimeoutMs: 10_000 })
+    const table = await db.tables.create('notes', { dimension: 2 })
+    // Each replica follows once, so the one that the gateway prefers lags too.
+    for (const [id, victim] of holders.entries()) {
+      const leader = holders[(id + 1) % holders.length] as SimNode
+      const target = replicaOn(leader)?.raft.id ?? assert.fail('no replica')
+      for (const raft of holders.map((holder) => replicaOn(holder)?.raft))
+        if (raft?.role === 'leader' && raft.id !== target) raft.transferLeadership(target)
+      await wait(200)
+      const heal = FAULTS.brokenLink({ cluster, victim, peer: leader, forMs: 0 })
+      await table.insert([{ id, vector: [1, 0] }])
+      const startedMs = cluster.scheduler.nowMs
+      const counts = await Promise.all([
+        table.search([1, 0]).then(({ length }) => length),
+        db.transaction((tx) => tx.table('notes').count(), { readOnly: true }),
+      ])
+      assert.deepEqual(counts, [id + 1, id + 1])
+      const waitedMs = cluster.scheduler.nowMs - startedMs
+      assert(waitedMs < 500, `a read waited ${waitedMs} ms for ${victim.host}`)
+      heal()
+      await wait(1_000)
+    }
+  }))

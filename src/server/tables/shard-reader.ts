@@ -29,6 +29,8 @@ const LOAD_TIMEOUT_MS = 10_000
 const PAUSE_MS = 20
 /** How long to wait for a lagging or loading replica before trying the others. */
 const WAIT_MS = 500
+/** The same for the read of another node. Its client may have no other address, and must still get a result within 0.5 s. */
+const PEER_WAIT_MS = 250
 /** How long the first deletes during a load wait for their counts. A small collection loads in this time after a start. */
 const COUNT_WAIT_MS = 2_000
 /** How long a read looks for the node that holds its snapshot. A peer reconnects in this time. */
@@ -67,7 +69,9 @@ export class ShardReader {
     this.#sources = sources
     this.#slowScans = new SlowScanLog(sources.clock, sources.logger)
     // A lagging node declines a remote read at once, because the gateway can ask other replicas.
-    this.#remote = new RemoteReads(sources, async (read) => (this.#isHere(read) ? this.#askHere(read) : null))
+    this.#remote = new RemoteReads(sources, async (read) =>
+      this.#isHere(read) ? this.#askHere(read, PEER_WAIT_MS) : null,
+    )
   }
 
   /** Stops the reader. Reads that are waiting for a view fail soon afterwards. */
@@ -232,7 +236,7 @@ export class ShardReader {
   }
 
   /** Null if the local view is absent or has not reached `next`. */
-  async #askHere({ shard, request, next, signal }: ShardRead): Promise<ViewReply | null> {
+  async #askHere({ shard, request, next, signal }: ShardRead, lagMsMax = WAIT_MS): Promise<ViewReply | null> {
     const { feeds, storedCounts, readSnapshots } = this.#sources
     if (request.snapshot !== undefined)
       return readSnapshots.serve(shard, request.snapshot, (feed, wallMs) =>
@@ -240,7 +244,9 @@ export class ShardReader {
       )
     if (isStored(request)) return storedCounts.ask({ shard, question: request, next, signal })
     const feed = feeds.feedOf(shard)
-    const waitMs = request.kind === 'deleted' && feed?.isLoaded === false ? COUNT_WAIT_MS : WAIT_MS
+    // A gateway asks for a count only once, so a replica waits longer for it.
+    const countWaitMs = feed?.isLoaded === false ? COUNT_WAIT_MS : WAIT_MS
+    const waitMs = request.kind === 'deleted' ? countWaitMs : lagMsMax
     if (feed === null || !(await feed.reached(next, waitMs))) return null
     // The feed may have been closed or restarted during the wait.
     if (feeds.feedOf(shard) !== feed || !feed.isLoaded) return null

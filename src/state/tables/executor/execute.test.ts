@@ -15,6 +15,7 @@ import { digestOf } from './digest.ts'
 import type { Member } from './execute-round.ts'
 import type { Execution, Program, ProgramStatement, RowOperation } from './program.ts'
 import type { Table } from './table.ts'
+import { everyRow } from './unique-rows.ts'
 
 const ID = makeField(100, 'id', DataType.int64, { isPrimaryKey: true })
 const EMAIL = makeField(101, 'email', DataType.varChar, { maxLength: 100 })
@@ -138,6 +139,12 @@ test('an update watches its row, and no other', () => {
   const matches = (row: RowBlock): boolean => matchesAny(watches, [toRows(schema, row)])
   assert(matches(account(1, 'a@example.com', 0)))
   assert(!matches(account(2, 'b@example.com', 0)))
+})
+
+test('a filter without an equality watches the rows that start to match', () => {
+  const filter = everyRow(table, 'balance > 500')
+  const [watches = assert.fail()] = run('read', statement({ kind: 'count', draft: 0, filter })).watches
+  assert(matchesAny(watches, [toRows(schema, account(3, 'c@example.com', 501))]))
 })
 
 test('a duplicate unique value rejects the whole member, and no other', () => {
