@@ -24,19 +24,18 @@ test('a gateway without replicas leaves a frozen replica within half a second', 
     }
   }))
 
-test('a gateway without replicas leaves a replica that is cut off from its leader within half a second', () =>
+test('a gateway without replicas leaves a follower that is cut off from its leader within half a second', () =>
   runConnected({ seed: 'lagging replica', nodes: 4 }, async ({ cluster, connect, wait }) => {
-    const replicaOn = ({ replicas }: SimNode) => replicas.find(({ group }) => group === 1)
-    const holders = cluster.nodes.filter(replicaOn)
+    const holders = cluster.nodes.filter(({ replicas }) => replicas.some(({ group }) => group === 1))
     const gateway = cluster.nodes.find((node) => !holders.includes(node)) as SimNode
     const db = await connect(gateway.host, { attemptTimeoutMs: 10_000 })
     const table = await db.tables.create('notes', { dimension: 2 })
     // Each replica follows once, so the one that the gateway prefers lags too.
     for (const [id, victim] of holders.entries()) {
       const leader = holders[(id + 1) % holders.length] as SimNode
-      const target = replicaOn(leader)?.raft.id ?? assert.fail('no replica')
-      for (const raft of holders.map((holder) => replicaOn(holder)?.raft))
-        if (raft?.role === 'leader' && raft.id !== target) raft.transferLeadership(target)
+      const target = leader.replicas[0]?.raft.id ?? assert.fail('no replica')
+      for (const { raft } of cluster.nodes.flatMap(({ replicas }) => replicas))
+        if (raft.role === 'leader' && raft.id !== target) raft.transferLeadership(target)
       await wait(200)
       const heal = FAULTS.brokenLink({ cluster, victim, peer: leader, forMs: 0 })
       await table.insert([{ id, vector: [1, 0] }])
@@ -50,5 +49,28 @@ test('a gateway without replicas leaves a replica that is cut off from its leade
       assert(waitedMs < 500, `a read waited ${waitedMs} ms for ${victim.host}`)
       heal()
       await wait(1_000)
+    }
+  }))
+
+test('a read-only transaction keeps its snapshot when a replica that it has left wakes up', () =>
+  runConnected({ seed: 'silent replica', nodes: 4 }, async ({ cluster, connect, wait }) => {
+    const holders = cluster.nodes.filter(({ replicas }) => replicas.some(({ group }) => group === 1))
+    const gateway = cluster.nodes.find((node) => !holders.includes(node)) as SimNode
+    const db = await connect(gateway.host, { attemptTimeoutMs: 10_000 })
+    const table = await db.tables.create('notes', { schema: {} })
+    for (const [id, victim] of holders.flatMap((holder) => [holder, holder]).entries()) {
+      const thaw = FAULTS.frozenProcess({ cluster, victim, peer: gateway, forMs: 0 })
+      const counts = await db.transaction(
+        async (tx) => {
+          const before = await tx.table('notes').count()
+          await table.insert([{ id }])
+          // The replica now finds the request to open a snapshot in its socket.
+          thaw()
+          await wait(2_000)
+          return [before, await tx.table('notes').count()]
+        },
+        { readOnly: true },
+      )
+      assert.deepEqual(counts, [id, id], victim.host)
     }
   }))

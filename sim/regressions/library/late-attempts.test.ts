@@ -96,7 +96,8 @@ for (const [name, { change, before, call, later }] of Object.entries(CASES))
       await later(db.tables)
 
       const { collections } = await catalog.read()
-      await Promise.allSettled([(await delayed.promise)()])
+      const propose = await delayed.promise
+      await assert.rejects(propose(), /has repeated this call/)
       assert.deepEqual((await catalog.read()).collections, collections)
     }))
 

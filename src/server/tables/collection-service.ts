@@ -77,6 +77,7 @@ export class CollectionService {
   readonly catalogChanges: Latches = new Latches()
   readonly feeds: ShardFeeds
   readonly reader: ShardReader
+  readonly openSnapshot: ShardReader['openSnapshot'] = (...args) => this.reader.openSnapshot(...args)
   readonly warmth: WarmthProbe
   readonly clusterVersion: () => number
   readonly #dropped: DroppedCollections

@@ -18,6 +18,7 @@ import type { CollectionViews } from '../views/collection-views.ts'
 import { DECLINED, type ExecutorRequest, type ViewReply, type ViewRequest } from '../views/view-messages.ts'
 import type { ShardFeed } from './feeds/shard-feed.ts'
 import type { ShardFeeds } from './feeds/shard-feeds.ts'
+import { openOnAny, snapshotRequest } from './open-snapshot.ts'
 import { NO_HOLDER, type ReadSnapshots } from './read-snapshots.ts'
 import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-reads.ts'
 import type { ShardRouter } from './shard-router.ts'
@@ -101,7 +102,6 @@ export class ShardReader {
 
   /** Reads a view that has applied at least every record batch below `next`. */
   askAt(shard: ByteString, request: ViewRequest, next: number, signal?: CancelSignal): Promise<ViewReply> {
-    if (request.snapshot?.step === 'open') return this.#askUntilServed(shard, request, next, signal)
     if (request.snapshot !== undefined) return this.#askHolder({ shard, request, next, signal })
     const feed = this.#isStopped || isStored(request) ? null : this.#sources.feeds.feedOf(shard)
     if (feed?.hasReached(next) === true && !isColdFor(feed, request))
@@ -109,6 +109,19 @@ export class ShardReader {
         (reply) => reply ?? this.#askUntilServed(shard, request, next, signal),
       )
     return this.#askUntilServed(shard, request, next, signal)
+  }
+
+  /** Opens a snapshot of the shard's group, on this node if possible. Resolves with its ID, which is one of those from `newId`. */
+  openSnapshot(shard: ByteString, newId: () => string, signal?: CancelSignal): Promise<string> {
+    const { clock, logger, holdersOf } = this.#sources
+    const readOf = (request: ViewRequest): ShardRead => ({ shard, request, next: 1, signal })
+    const ask = (holder: ReplicaId, request: ViewRequest): Promise<ViewReply | null> =>
+      this.#remote.ask(holder, readOf(request))
+    const id = newId()
+    const local = readOf(snapshotRequest(id, 'open'))
+    return this.#untilServed(local, async () =>
+      (await this.#askHere(local)) === null ? openOnAny({ clock, logger, newId, ask }, holdersOf(shard)) : id,
+    )
   }
 
   /** Runs a program beside this node's views. Null unless all of them are ready, and have the planned tables throughout. */
@@ -171,10 +184,16 @@ export class ShardReader {
     next: number,
     signal?: CancelSignal,
   ): Promise<ViewReply> {
-    if (request.isBrief) return DECLINED
+    const read = { shard, request, next, signal }
+    return request.isBrief ? DECLINED : await this.#untilServed(read, () => this.#askAnyReplica(read))
+  }
+
+  /** Repeats `askOnce` until it has a reply, and explains a timeout that a load has caused. */
+  async #untilServed<Reply>(read: ShardRead, askOnce: () => Promise<Reply | null>): Promise<Reply> {
+    const { shard } = read
     const { awaited } = this.#sources.feeds
     try {
-      return await awaited.during(shard, this.#askRepeatedly({ shard, request, next, signal }))
+      return await awaited.during(shard, this.#askRepeatedly(read, askOnce))
     } catch (error) {
       const isTimeout =
         error instanceof StorageError && (error.name === 'readTimeout' || error.message === NOT_YET_LOADED)
@@ -184,11 +203,14 @@ export class ShardReader {
     }
   }
 
-  async #askRepeatedly({ shard, request, next, signal }: ShardRead): Promise<ViewReply> {
+  async #askRepeatedly<Reply>(
+    { shard, request, signal }: ShardRead,
+    askOnce: () => Promise<Reply | null>,
+  ): Promise<Reply> {
     const { clock, feeds } = this.#sources
     const untilMs = clock.monotonicMs() + LOAD_TIMEOUT_MS
     while (clock.monotonicMs() < untilMs && !this.#isStopped) {
-      const reply = await this.#askAnyReplica({ shard, request, next, signal })
+      const reply = await askOnce()
       signal?.throwIfAborted()
       if (reply !== null) return reply
       const shortage = feeds.feedOf(shard)?.shortage ?? null

@@ -3,9 +3,9 @@
  *
  * Failure model: a node ends a snapshot after an hour, or after a minute without a read. The export's next query then fails.
  */
-import { randomUUID } from 'node:crypto'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import { SNAPSHOT_HEADER } from '../../milvus/sharded-tables.ts'
+import type { Status } from '../../milvus/status.ts'
 import type { MilvusConnection } from '../import/milvus-connection.ts'
 
 const KEEP_ALIVE_MS = 15_000
@@ -19,21 +19,18 @@ export async function withSnapshot<Result>(
   collection_name: string,
   read: (headers: SnapshotHeaders) => Promise<Result>,
 ): Promise<Result> {
-  const id = randomUUID()
-  const headersOf = (step: string): Record<string, string> => ({ [SNAPSHOT_HEADER]: `${step}:${id}` })
   const request = { collection_name, query_params: [{ key: 'limit', value: '1' }] }
-  const { fields_data } = await connection.retry<{ fields_data: readonly unknown[] }>(
-    'Query',
-    request,
-    'milvus',
-    headersOf('open'),
-  )
+  const { status } = await connection.retry<{ status: Status }>('Query', request, 'milvus', {
+    [SNAPSHOT_HEADER]: 'open',
+  })
+  const ids = status.extra_info[SNAPSHOT_HEADER]
   // A node that ignores the header runs the query.
-  if (fields_data.length > 0)
+  if (ids === undefined)
     throw storageError('notSupported', {
       message: 'the node runs an earlier release, which cannot export this table from a snapshot',
       hint: "Name an upgraded node, or use the holdfast command of the node's release.",
     })
+  const headersOf = (step: string): Record<string, string> => ({ [SNAPSHOT_HEADER]: `${step}:${ids}` })
   let usedMs = performance.now()
   try {
     return await read(async () => {

@@ -3,6 +3,7 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { randomHex } from '../../../env/random.ts'
+import { snapshotRequest } from '../../../server/tables/open-snapshot.ts'
 import { fingerprintOf } from '../../../server/tables/read-snapshots.ts'
 import { BriefReader, NOT_BRIEF } from '../../../server/tables/service/brief-reads.ts'
 import {
@@ -31,8 +32,6 @@ import type { OperationContext } from '../context.ts'
 import { type RowOperations, rowOperations } from '../row-operations.ts'
 import type { ReadClient, ServiceClient } from '../service-client.ts'
 import { valuesOfRead } from './read-options.ts'
-
-const ALL_ROWS = { expression: '', values: new Map(), partitions: null }
 
 /** `name`, `collection` and `shardValue` are those of the first read, which chose the group. */
 export type ReadToken = {
@@ -79,13 +78,13 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
         const error = crossShardError([{ collection, shardValues }])
         if (error !== null) throw error
         if (shardValues?.length === 0) return null
-        const token = {
-          id: randomHex(call.random, 16),
+        const first = {
           name,
           collection: collection.id,
           ...(shardValues && { shardValue: shardValues[0] as string }),
         }
-        await control(call, token, 'open')
+        const id = await call.openSnapshot(shardOf(first), () => randomHex(call.random, 16), call.signal)
+        const token = { id, ...first }
         if (operation === undefined) return [token, null] as const
         // A client that cancelled this call would never get the token to close its snapshot. So it cannot cancel, and the
         // read has the limits of a batch.
@@ -96,7 +95,7 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
           return [token, await runOperation({ read, forwardsReads }, operation, name, args)] as const
         } catch (failure) {
           if (failure === NOT_BRIEF) return [token, null] as const
-          await control(call, token, 'close')
+          await close(call, token)
           throw failure
         }
       }
@@ -118,7 +117,7 @@ export function readOnlyOperations({ collections: caller }: OperationContext): R
         )
       return runOperation({ read, forwardsReads }, operation, name, args)
     },
-    closeRead: (token) => caller.run('Query', token?.name, (call) => control(call, token, 'close')),
+    closeRead: (token) => caller.run('Query', token?.name, (call) => close(call, token)),
   }
 }
 
@@ -142,10 +141,11 @@ function firstShard(token: ReadToken): string {
     token.collection < 0
   )
     throw invalidArgument('the token of a read-only transaction is not valid')
-  return shardId({
-    collection: token.collection,
-    number: typeof token.shardValue === 'string' ? bucketOf(token.shardValue) : 0,
-  })
+  return shardOf(token)
+}
+
+function shardOf({ collection, shardValue }: Omit<ReadToken, 'id'>): string {
+  return shardId({ collection, number: typeof shardValue === 'string' ? bucketOf(shardValue) : 0 })
 }
 
 function requireCovered(
@@ -167,14 +167,9 @@ function requireCovered(
   })
 }
 
-async function control(call: Call, token: ReadToken, step: 'open' | 'close'): Promise<void> {
+async function close(call: Call, token: ReadToken): Promise<void> {
   const shard = firstShard(token)
-  await call.reader.ask(
-    shard,
-    { kind: 'count', choice: ALL_ROWS, snapshot: { id: token.id, step } },
-    false,
-    call.signal,
-  )
+  await call.reader.ask(shard, snapshotRequest(token.id, 'close'), false, call.signal)
 }
 
 function snapshotReader(

@@ -38,7 +38,7 @@ export const query: Method<OfCollection & QueryRequestMessage> = async (call, re
   const session_ts = now(call)
   const [shard, snapshot] = [call.metadata(SHARD_HEADER), call.metadata(SNAPSHOT_HEADER)]
   const reading = snapshot ? await followSnapshotHeader(call, request, collection, snapshot) : call
-  if (reading === null) return { status: OK, fields_data: [] }
+  if ('status' in reading) return { status: reading.status, fields_data: [] }
   const scoped = shard ? { ...reading, shards: [parseShard(collection, shard)] } : reading
   const rows = await queryRows(scoped, collection, plan)
   return {

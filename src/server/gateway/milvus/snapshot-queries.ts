@@ -1,57 +1,66 @@
 /**
- * Lets the exporter's queries read snapshots (read-snapshots.ts). The header `holdfast-snapshot` is `open:ID`, `read:ID` or
- * `close:ID`, and names one snapshot in each group that has a shard of the collection.
+ * Lets the exporter's queries read snapshots (read-snapshots.ts). The header `holdfast-snapshot` is `open`, `read:IDS` or
+ * `close:IDS`. The reply to `open` has the IDs, of one snapshot in each group that has a shard of the collection.
  *
  * Failure model: a read fails if its snapshot has ended, or if its shard has moved to another group.
  */
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
+import { randomHex } from '../../../env/random.ts'
 import { SNAPSHOT_HEADER } from '../../../milvus/sharded-tables.ts'
+import type { Status } from '../../../milvus/status.ts'
 import type { Collection } from '../../../state/tables/catalog/collections.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { snapshotRequest } from '../../tables/open-snapshot.ts'
 import { fingerprintOf } from '../../tables/read-snapshots.ts'
 import { type Call, databaseOf, type OfCollection } from '../../tables/service/call.ts'
 import { requireLoaded } from '../../tables/service/read-rows.ts'
 import { shardNumbers } from '../../tables/statements/shard-routing.ts'
+import { OK } from './method.ts'
 
-const HEADER = /^(open|read|close):([\w-]{1,64})$/
-const ALL_ROWS = { expression: '', values: new Map(), partitions: null }
+const HEADER = /^(read|close):([\w,-]+)$/
+const ID_BYTES = 16
 
-/** Returns the call through which the query reads. Null if the request has only opened or closed the snapshots. */
+/** Returns the call through which the query reads, or the whole reply if the request has only opened or closed the snapshots. */
 export async function followSnapshotHeader(
   call: Call,
   request: OfCollection,
   collection: Collection,
   header: string,
-): Promise<Call | null> {
-  const { reader, router } = call
-  const [, step, id] = HEADER.exec(header) ?? []
-  const idIn = (shard: ByteString): string => `${id}/${router.groupOf(shard)}`
-  if (step === 'read') {
-    const target = { database: databaseOf(call, request), name: request.collection_name }
-    const use = { step, ...target, fingerprint: fingerprintOf(collection) } as const
-    const ask: Call['reader']['ask'] = (shard, asked, _isStrong, signal) =>
-      reader.ask(shard, { ...asked, snapshot: { ...use, id: idIn(shard) } }, false, signal)
-    // The snapshot fixes the sequence, and only its holder can read it.
-    return {
-      ...call,
-      isBounded: false,
-      reader: { ask, askAt: refuse, run: refuse, nextSequence: refuse, countDeleted: refuse },
-    }
-  }
-  if (step !== 'open' && step !== 'close')
-    throw new RequestError('parameterInvalid', `${SNAPSHOT_HEADER} must be open:ID, read:ID or close:ID`)
-  if (step === 'open') requireLoaded(collection)
+): Promise<Call | { readonly status: Status }> {
+  const { reader, router, signal } = call
+  const prefixOf = (shard: ByteString): string => `${router.groupOf(shard)}-`
   const shards = shardNumbers(collection).map((number) => shardId({ collection: collection.id, number }))
-  for (const [snapshot, shard] of new Map(shards.map((one) => [idIn(one), one])))
-    await reader.ask(
-      shard,
-      { kind: 'count', choice: ALL_ROWS, snapshot: { id: snapshot, step } },
-      false,
-      call.signal,
-    )
-  return null
+  const shardByPrefix = new Map(shards.map((shard) => [prefixOf(shard), shard]))
+  if (header === 'open') {
+    requireLoaded(collection)
+    const opened: string[] = []
+    for (const [prefix, shard] of shardByPrefix)
+      opened.push(await call.openSnapshot(shard, () => prefix + randomHex(call.random, ID_BYTES), signal))
+    return { status: { ...OK, extra_info: { [SNAPSHOT_HEADER]: opened.join() } } }
+  }
+  const [, step, ids] = HEADER.exec(header) ?? []
+  if (ids === undefined)
+    throw new RequestError('parameterInvalid', `${SNAPSHOT_HEADER} must be open, read:IDS or close:IDS`)
+  // No snapshot has the empty ID, which stands for a group that a shard has since moved to.
+  const idIn = (shard: ByteString): string =>
+    ids.split(',').find((id) => id.startsWith(prefixOf(shard))) ?? ''
+  if (step === 'close') {
+    for (const shard of shardByPrefix.values())
+      await reader.ask(shard, snapshotRequest(idIn(shard), 'close'), false, signal)
+    return { status: OK }
+  }
+  const target = { database: databaseOf(call, request), name: request.collection_name }
+  const use = { step: 'read', ...target, fingerprint: fingerprintOf(collection) } as const
+  const ask: Call['reader']['ask'] = (shard, asked, _isStrong, readSignal) =>
+    reader.ask(shard, { ...asked, snapshot: { ...use, id: idIn(shard) } }, false, readSignal)
+  // The snapshot fixes the sequence, and only its holder can read it.
+  return {
+    ...call,
+    isBounded: false,
+    reader: { ask, askAt: refuse, run: refuse, nextSequence: refuse, countDeleted: refuse },
+  }
 }
 
 function refuse(): never {

@@ -211,6 +211,7 @@ function createCall(
     router: parts.router,
     outbox: parts.outbox,
     crossSlotCalls: parts.crossSlotCalls,
+    openSnapshot: parts.openSnapshot,
     recentReads: parts.recentReads,
     feeds: parts.feeds,
     views: parts.views,

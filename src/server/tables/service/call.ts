@@ -57,6 +57,7 @@ export type CollectionParts = {
   /** Orders the catalog changes that writes make, by collection. */
   readonly catalogChanges: Latches
   readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'run' | 'nextSequence' | 'countDeleted'>
+  readonly openSnapshot: ShardReader['openSnapshot']
   readonly recentReads: RecentReads
   readonly router: ShardRouter
   readonly outbox: OutboxRelay
