@@ -62,7 +62,9 @@ test('a read-only transaction keeps its snapshot when a replica that it has left
       const thaw = FAULTS.frozenProcess({ cluster, victim, peer: gateway, forMs: 0 })
       const counts = await db.transaction(
         async (tx) => {
+          const startedMs = cluster.scheduler.nowMs
           const before = await tx.table('notes').count()
+          assert(cluster.scheduler.nowMs - startedMs < 1_000, `the first read waited for ${victim.host}`)
           await table.insert([{ id }])
           // The replica now finds the request to open a snapshot in its socket.
           thaw()

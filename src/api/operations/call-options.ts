@@ -9,8 +9,8 @@ export type CallOptions = {
   /** The Milvus database that collection and snapshot operations use. */
   readonly database: string
   /**
-   * Equal in all attempts of one remote call, which may run on several nodes at once. For an `idempotent` operation, `sequence`
-   * numbers the attempts instead. Null: the call is not retried.
+   * Identifies a remote call, whose attempts may run on several nodes at once. They all have the same `id`. They also have the
+   * same `sequence`, except that it numbers the attempts of an `idempotent` operation. Null: the call is not retried.
    */
   readonly requestId: DedupTag | null
   /** Aborts when the caller stops waiting. */

@@ -167,6 +167,7 @@ export class CollectionService {
       logger,
       transport,
       views,
+      self: sources.self,
       feeds: this.feeds,
       router: this.router,
       storedCounts: this.#storedCounts,

@@ -33,22 +33,22 @@ async function open(...holders: readonly Holder[]): Promise<readonly [unknown, s
 }
 
 test('only one holder is asked if it answers in time', async () => {
-  assert.deepEqual(await open([100, 'opens'], [0, 'opens']), ['s1', ['open s1 on 1']])
+  assert.deepEqual(await open([100, 'opens'], [0, 'opens']), ['s1_1', ['open s1_1 on 1']])
 })
 
 test('the first snapshot to open is used, and a later one is closed', async () => {
   assert.deepEqual(await open([1_000, 'opens'], [10, 'opens'], [0, 'opens']), [
-    's2',
-    ['open s1 on 1', 'open s2 on 2', 'close s1 on 1'],
+    's2_2',
+    ['open s1_1 on 1', 'open s2_2 on 2', 'close s1_1 on 1'],
   ])
 })
 
 test('a slow holder is awaited if the others decline', async () => {
-  assert.equal((await open([1_000, 'opens'], [10, 'declines']))[0], 's1')
+  assert.equal((await open([1_000, 'opens'], [10, 'declines']))[0], 's1_1')
   assert.equal((await open([1_000, 'declines'], [10, 'declines']))[0], null)
 })
 
 test('a failure is reported unless another holder has opened a snapshot', async () => {
   assert.equal((await open([10, 'fails'], [10, 'opens']))[0], 'Error: failed')
-  assert.equal((await open([1_000, 'fails'], [10, 'opens']))[0], 's2')
+  assert.equal((await open([1_000, 'fails'], [10, 'opens']))[0], 's2_2')
 })

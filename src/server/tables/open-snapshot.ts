@@ -29,6 +29,15 @@ export function snapshotRequest(id: string, step: 'open' | 'close'): ViewRequest
   return { kind: 'count', choice: ALL_ROWS, snapshot: { id, step } }
 }
 
+/** An ID names its holder, so that the reads of any gateway go there first and wait for no other node. */
+export function snapshotId(unique: string, holder: ReplicaId | null): string {
+  return `${unique}_${holder}`
+}
+
+export function isHeldBy(id: string, holder: ReplicaId): boolean {
+  return id.endsWith(snapshotId('', holder))
+}
+
 /** Resolves with the snapshot's ID, or with null if every holder has declined. */
 export function openOnAny(
   { clock, logger, newId, ask }: OpeningSources,
@@ -39,7 +48,7 @@ export function openOnAny(
   let [running, isDecided] = [0, false]
   let timer: Timer | undefined
   const open = async (holder: ReplicaId): Promise<void> => {
-    const id = newId()
+    const id = snapshotId(newId(), holder)
     running += 1
     const reply = await ask(holder, snapshotRequest(id, 'open'))
     running -= 1

@@ -225,6 +225,7 @@ function createNode(
     clock,
     logger: log.logger('node'),
     transport,
+    self: () => makeReplicaId(number + 1),
     collectionNameOf: () => 'notes',
     views: {
       ask: async (_shard: unknown, request: ViewRequest, _since: unknown, signal: AbortSignal) => {

@@ -18,7 +18,7 @@ import type { CollectionViews } from '../views/collection-views.ts'
 import { DECLINED, type ExecutorRequest, type ViewReply, type ViewRequest } from '../views/view-messages.ts'
 import type { ShardFeed } from './feeds/shard-feed.ts'
 import type { ShardFeeds } from './feeds/shard-feeds.ts'
-import { openOnAny, snapshotRequest } from './open-snapshot.ts'
+import { isHeldBy, openOnAny, snapshotId, snapshotRequest } from './open-snapshot.ts'
 import { NO_HOLDER, type ReadSnapshots } from './read-snapshots.ts'
 import { type RemoteReadSources, RemoteReads, type ShardRead } from './remote-reads.ts'
 import type { ShardRouter } from './shard-router.ts'
@@ -30,7 +30,7 @@ const LOAD_TIMEOUT_MS = 10_000
 const PAUSE_MS = 20
 /** How long to wait for a lagging or loading replica before trying the others. */
 const WAIT_MS = 500
-/** The same for the read of another node. Its client may have no other address, and must still get a result within 0.5 s. */
+/** How long a lagging replica waits before it declines another node's read, whose client must get a result within 0.5 s. */
 const PEER_WAIT_MS = 250
 /** How long the first deletes during a load wait for their counts. A small collection loads in this time after a start. */
 const COUNT_WAIT_MS = 2_000
@@ -41,6 +41,7 @@ export const NOT_YET_LOADED = 'the collection is not yet loaded on any reachable
 const LOADING_HINT = 'Retry; GetLoadingProgress reports the progress.'
 
 export type ShardReaderSources = RemoteReadSources & {
+  readonly self: () => ReplicaId | null
   readonly views: CollectionViews
   readonly feeds: ShardFeeds
   readonly router: ShardRouter
@@ -69,7 +70,7 @@ export class ShardReader {
   constructor(sources: ShardReaderSources) {
     this.#sources = sources
     this.#slowScans = new SlowScanLog(sources.clock, sources.logger)
-    // A lagging node declines a remote read at once, because the gateway can ask other replicas.
+    // A node that knows that it lags declines a remote read at once, because the gateway can ask other replicas.
     this.#remote = new RemoteReads(sources, async (read) =>
       this.#isHere(read) ? this.#askHere(read, PEER_WAIT_MS) : null,
     )
@@ -111,13 +112,13 @@ export class ShardReader {
     return this.#askUntilServed(shard, request, next, signal)
   }
 
-  /** Opens a snapshot of the shard's group, on this node if possible. Resolves with its ID, which is one of those from `newId`. */
+  /** Opens a snapshot of the shard's group, on this node if possible. Resolves with its ID, which begins with a result of `newId`. */
   openSnapshot(shard: ByteString, newId: () => string, signal?: CancelSignal): Promise<string> {
-    const { clock, logger, holdersOf } = this.#sources
+    const { clock, logger, self, holdersOf } = this.#sources
     const readOf = (request: ViewRequest): ShardRead => ({ shard, request, next: 1, signal })
     const ask = (holder: ReplicaId, request: ViewRequest): Promise<ViewReply | null> =>
       this.#remote.ask(holder, readOf(request))
-    const id = newId()
+    const id = snapshotId(newId(), self())
     const local = readOf(snapshotRequest(id, 'open'))
     return this.#untilServed(local, async () =>
       (await this.#askHere(local)) === null ? openOnAny({ clock, logger, newId, ask }, holdersOf(shard)) : id,
@@ -310,7 +311,12 @@ export class ShardReader {
   }
 
   async #askOthers(read: ShardRead): Promise<ViewReply | null> {
-    for (const holder of this.#sources.holdersOf(read.shard)) {
+    const { snapshot } = read.request
+    const rankOf = (holder: ReplicaId): number =>
+      snapshot !== undefined && isHeldBy(snapshot.id, holder) ? 0 : 1
+    for (const holder of this.#sources
+      .holdersOf(read.shard)
+      .toSorted((left, right) => rankOf(left) - rankOf(right))) {
       const answer = await this.#remote.ask(holder, read)
       if (answer !== null) return answer
     }

@@ -1,6 +1,6 @@
 /**
  * Lets the exporter's queries read snapshots (read-snapshots.ts). The header `holdfast-snapshot` is `open`, `read:IDS` or
- * `close:IDS`. The reply to `open` has the IDs, of one snapshot in each group that has a shard of the collection.
+ * `close:IDS`. The reply to `open` lists one snapshot ID for each group that has a shard of the collection.
  *
  * Failure model: a read fails if its snapshot has ended, or if its shard has moved to another group.
  */
@@ -43,7 +43,7 @@ export async function followSnapshotHeader(
   const [, step, ids] = HEADER.exec(header) ?? []
   if (ids === undefined)
     throw new RequestError('parameterInvalid', `${SNAPSHOT_HEADER} must be open, read:IDS or close:IDS`)
-  // No snapshot has the empty ID, which stands for a group that a shard has since moved to.
+  // If a shard has moved to another group, no ID matches. The empty ID then makes the read fail.
   const idIn = (shard: ByteString): string =>
     ids.split(',').find((id) => id.startsWith(prefixOf(shard))) ?? ''
   if (step === 'close') {

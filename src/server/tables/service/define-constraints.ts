@@ -169,11 +169,11 @@ export async function constrain(
 ): Promise<Collection> {
   const { id, database, name } = collection
   try {
-    const target = { database, collection: name, id, receipt: randomReceipt(call) }
+    const target = { database, collection: name, id }
     const changed = await call.catalog.change(
       isReferenceChange(change)
         ? { kind: 'refer', change, ...target }
-        : { kind: 'constrain', change, ...target },
+        : { kind: 'constrain', change, ...target, receipt: randomReceipt(call) },
     )
     return collectionWithId(changed, id) ?? collection
   } catch (error) {

@@ -49,7 +49,7 @@ export function lookUpAttempt(
 ): { readonly kind: 'superseded' } | Admitted | Need {
   if (attempt === undefined) return { kind: 'new', writes: [] }
   const { call, number } = attempt
-  const key = `${COLLECTIONS_KEY}/a${call.slice(0, FENCE_BUCKET_CHARS)}`
+  const key = `${COLLECTIONS_KEY}/f${call.slice(0, FENCE_BUCKET_CHARS)}`
   const found = readExisting(view, [key])
   if ('kind' in found) return found
   const fences = JSON.parse(found[0] ?? '[]') as readonly Fence[]

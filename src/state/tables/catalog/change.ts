@@ -113,8 +113,7 @@ export type CollectionsChange =
   | (OfCollection &
       Deduplicated & { readonly kind: 'constrain'; readonly id: number; readonly change: ConstraintChange })
   /** As `constrain`. It also changes the parent of the reference. */
-  | (OfCollection &
-      Deduplicated & { readonly kind: 'refer'; readonly id: number; readonly change: ReferenceChange })
+  | (OfCollection & { readonly kind: 'refer'; readonly id: number; readonly change: ReferenceChange })
   | (OfCollection &
       Deduplicated & { readonly kind: 'changeSchema'; readonly id: number; readonly change: SchemaChange })
   /** Null `partitions` means all, including future ones. */
