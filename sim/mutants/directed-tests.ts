@@ -138,6 +138,10 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'an old version rises',
   },
   'library-pinned-slots-move': { file: PINNED, title: 'move only by force' },
+  'library-delete-counts-absent-rows': {
+    file: 'sim/regressions/library/schema-changes.test.ts',
+    title: 'a delete that precedes the snapshot of a short load',
+  },
   'library-overtaken-write-applied': {
     file: 'sim/regressions/cluster/call-order.test.ts',
     title: 'that timed out is not applied after a later write',

@@ -10,7 +10,7 @@ import { text } from 'node:stream/consumers'
 import { type Mutant, plant } from './mutant.ts'
 
 const ROOT = path.join(import.meta.dirname, '..', '..')
-const COPIED = ['src', 'sim', 'tools', 'test', 'package.json'] as const
+const COPIED = ['src', 'sim', 'tools', 'test', 'examples', 'package.json'] as const
 
 export async function withWorkspace<Result>(use: (folder: string) => Promise<Result>): Promise<Result> {
   const folder = await mkdtemp(path.join(tmpdir(), 'holdfast-mutant-'))
