@@ -75,6 +75,10 @@ class WatchedRaft implements Raft {
     return this.#raft.commit
   }
 
+  get dispatchedIndex(): LogIndex {
+    return this.#raft.dispatchedIndex
+  }
+
   get appliedIndex(): LogIndex {
     return this.#raft.appliedIndex
   }

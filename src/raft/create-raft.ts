@@ -74,6 +74,10 @@ class Replica implements Raft {
     return this.#core.commit
   }
 
+  get dispatchedIndex(): LogIndex {
+    return this.#core.dispatched
+  }
+
   get appliedIndex(): LogIndex {
     return this.#core.applied
   }

@@ -201,6 +201,8 @@ export interface Raft {
   readonly term: Term
   readonly leader: ReplicaId | null
   readonly commit: LogIndex
+  /** The last committed entry that a Ready has handed out. The host may report entries up to this one as applied. */
+  readonly dispatchedIndex: LogIndex
   readonly appliedIndex: LogIndex
   readonly lastIndex: LogIndex
   /** Payload bytes of the entries held in memory. */

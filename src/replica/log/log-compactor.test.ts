@@ -4,10 +4,11 @@ import { createMemoryEngineStore } from '../../../sim/disk/memory-engine.ts'
 import { fakeRaft } from '../../../test/support/fake-raft.ts'
 import { createGatedEngine, settled } from '../../../test/support/gated-engine.ts'
 import { emptyStore, ManualClock, recordingLogger } from '../../../test/support/replica-helpers.ts'
-import { type LogIndex, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
+import { type Entry, type LogIndex, makeLogIndex, makeTerm } from '../../base/log-entry.ts'
 import { EngineFault } from '../../env/engine.ts'
 import type { Raft, RaftStatus } from '../../raft/raft.ts'
 import type { StateStore } from '../state/state-store.ts'
+import type { GroupLogHistory } from './group-log-history.ts'
 import { LogCompactor } from './log-compactor.ts'
 import { LogHolds } from './log-holds.ts'
 import type { Persister } from './persister.ts'
@@ -197,4 +198,32 @@ test('an entry larger than the log limit is compacted, and the entries after it 
   apply(store)
   await compactor.compactNow()
   assert.deepEqual(events, ['cuttable to 2, keeping 100', 'base 1', 'forget 1'])
+})
+
+test('a spill drops no committed entry that Raft has yet to hand out', async () => {
+  const { store, clock } = await makeWorld()
+  const [events, lines]: [string[], string[]] = [[], []]
+  const raft = fakeRaft({
+    logBytes: 1_000,
+    commit: makeLogIndex(15),
+    dispatchedIndex: makeLogIndex(10),
+    status: () => ({ firstIndex: 1, persistedIndex: 15 }) as RaftStatus,
+    entriesAfter: (_after, upTo) => [{ term: makeTerm(1), index: upTo } as Entry],
+    membershipAt: () => MEMBERSHIP,
+    applied: (index) => void events.push(`applied ${index}`),
+    compact: (index) => void events.push(`forget ${index}`),
+  })
+  const history = { base: 0, pin: async () => true, save: async () => true } as unknown as GroupLogHistory
+  const compactor = new LogCompactor(
+    raft,
+    store,
+    { setBase: () => {} } as unknown as Persister,
+    new LogHolds(),
+    { logBytesMax: 500, logKeepBytes: 100 },
+    { clock, logger: recordingLogger(lines), history },
+    () => {},
+  )
+  compactor.considerSpilling()
+  await compactor.stop()
+  assert.deepEqual([events, lines], [['applied 10', 'forget 10'], []])
 })

@@ -229,7 +229,8 @@ export class LogCompactor {
     const raft = this.#raft
     const { history } = this.#world
     if (history === undefined || !(await history.pin())) return
-    const upTo = Math.min(raft.commit, raft.status().persistedIndex) as LogIndex
+    // More entries may have been committed during the wait. If the replica has stopped, Raft never hands them out.
+    const upTo = Math.min(raft.commit, raft.status().persistedIndex, raft.dispatchedIndex) as LogIndex
     const last = raft.entriesAfter(history.base, upTo, raft.logBytes - this.#options.logKeepBytes).at(-1)
     if (last === undefined) return
     const base = {
