@@ -57,7 +57,7 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
 
   // Round IDs
   'follows-unchecked': [
-    checks('the new leader has taken the sequence of the command before it'),
+    checks('the command before it has failed, and another has taken its sequence'),
     SHARD,
     'follows === undefined || follows === lastRound',
     'true',
