@@ -23,8 +23,6 @@ import type { Gate } from '../world/clock.ts'
 import { eventTag, type Scheduled, type Scheduler } from '../world/scheduler.ts'
 import type { Link } from './network-link.ts'
 
-/** The TCP window size, which models the combined kernel buffers of both hosts for one direction. */
-export const WINDOW_BYTES = 256 * 1024
 /** How long a connection waits for the other side to close after `end`, as in the real network adapter. */
 const END_TIMEOUT_MS = 10_000
 /** The retransmission interval towards a host that is down. */
@@ -254,7 +252,7 @@ export class SimConnection implements Connection {
     if (this.#state !== 'open') return
     const { random, out } = this.#world
     for (let first = this.#unsent[0]; first !== undefined; first = this.#unsent[0]) {
-      const windowFreeBytes = WINDOW_BYTES - this.#windowUsedBytes
+      const windowFreeBytes = this.#world.out.conditions.windowBytes - this.#windowUsedBytes
       if (windowFreeBytes <= 0) return
       let length = Math.min(first.length, windowFreeBytes, out.packetBytesMax)
       if (length > 1 && random.next() < CUT_PROBABILITY) length = 1 + (random.u32() % (length - 1))

@@ -18,6 +18,8 @@ export type LinkConditions = {
   readonly bytesPerMs: number
   /** The throughput that all connections over this link share. Packets queue for it in the order in which they were sent. */
   readonly bandwidthBytesPerMs: number
+  /** The TCP window size, which models the combined kernel buffers of both hosts for one direction. */
+  readonly windowBytes: number
   /** The probability that a packet arrives with one bit flipped. */
   readonly corruptProbability: number
   /** A larger packet never arrives, nor does the rest of its connection's data, as on a path with a wrong MTU. */
@@ -33,6 +35,7 @@ export const DEFAULT_CONDITIONS: LinkConditions = {
   tailLatencyMs: 20,
   bytesPerMs: 1_000_000,
   bandwidthBytesPerMs: Number.POSITIVE_INFINITY,
+  windowBytes: 256 * 1024,
   corruptProbability: 0,
   dropsAboveBytes: Number.POSITIVE_INFINITY,
   refusesConnections: false,

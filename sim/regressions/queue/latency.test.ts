@@ -9,7 +9,7 @@ import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import { isCheckPayload } from '../../../src/replica/log/entry-payload.ts'
 import { CommitQueues } from '../../../src/server/tables/queue/commit-queues.ts'
-import { WINDOW_BYTES } from '../../network/network-connection.ts'
+import { DEFAULT_CONDITIONS } from '../../network/network-link.ts'
 import { type ConnectScenario, runConnected } from '../library/connect-scenario.ts'
 import { intercept } from '../library/intercept.ts'
 import {
@@ -183,6 +183,8 @@ async function runBystanders(
 test('slow statements delay the writers of their table by one statement, and no others', (t) =>
   runConnected(CLUSTER, async (scenario) => {
     const db = await prepare(scenario)
+    // The statement's entry must fit in one window, or its transfer would delay the entries behind it. The next test bounds that.
+    delayPeers(scenario, ROUND_TRIP_MS, 4 * DEFAULT_CONDITIONS.windowBytes)
     const slowMs = 20 * ROUND_TRIP_MS
     const busy = db.tables.get('busy')
     await busy.insert(Array.from({ length: 300 }, (_, at) => ({ id: at + 1, n: 0, text: 'x'.repeat(1_000) })))
@@ -214,7 +216,7 @@ test('a large import delays other writers by a few quorum rounds', (t) =>
         .get('busy')
         .insert(Array.from({ length: 60 }, () => ({ id: next++, n: 0, text: 'x'.repeat(10_000) })))
     // The log is replicated in order, and a connection carries one window per round trip. Both large entries may be ahead.
-    const trips = CATALOG + Math.ceil((2 * 60 * 10_000) / WINDOW_BYTES) + COMMIT
+    const trips = CATALOG + Math.ceil((2 * 60 * 10_000) / DEFAULT_CONDITIONS.windowBytes) + COMMIT
     await runBystanders(t, scenario, 1_200, [load, load], { busy: trips, quiet: trips })
   }))
 

@@ -8,6 +8,7 @@ import type { PortContext } from '../../../src/server/tables/service/call.ts'
 import { CommitWatch } from '../../cluster/commit-watch.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT, type SimNode } from '../../cluster/sim-node.ts'
+import { DEFAULT_CONDITIONS } from '../../network/network-link.ts'
 import { createSimClock } from '../../world/clock.ts'
 import type { ConnectScenario } from '../library/connect-scenario.ts'
 import { intercept } from '../library/intercept.ts'
@@ -35,12 +36,21 @@ export async function moveLeader(scenario: ConnectScenario, group: number, host:
 }
 
 /** Gives the links between nodes a fixed latency, and those of the application almost none. */
-export function delayPeers({ cluster: { nodes, network } }: ConnectScenario, roundTripMs: number): void {
+export function delayPeers(
+  { cluster: { nodes, network } }: ConnectScenario,
+  roundTripMs: number,
+  windowBytes: number = DEFAULT_CONDITIONS.windowBytes,
+): void {
   const hosts = ['application', ...nodes.map(({ host }) => host)]
   for (const from of hosts)
     for (const to of hosts) {
       const latencyMs = [from, to].includes('application') ? 0.1 : roundTripMs / 2
-      network.setLink(from, to, { minLatencyMs: latencyMs, maxLatencyMs: latencyMs, tailProbability: 0 })
+      network.setLink(from, to, {
+        minLatencyMs: latencyMs,
+        maxLatencyMs: latencyMs,
+        tailProbability: 0,
+        windowBytes,
+      })
     }
 }
 
