@@ -84,27 +84,40 @@ export type Listeners = Readonly<Record<'redis' | 'milvus' | 'http' | 'peer', bo
 
 const ALL_LISTENERS: Listeners = { redis: true, milvus: true, http: true, peer: true }
 
+/**
+ * A replica replays its log while the node opens the next one. On a nearly full disk, that can start a compaction which takes all
+ * free space for a second, and so fails the start. On the next attempt that compaction begins when its engine opens, and the
+ * engine waits for it to end (rocksdb-space.ts).
+ */
+const FULL_DISK_ATTEMPTS = 3
+
 type Cleanup = () => void | Promise<void>
 
 export async function startRuntime(resolved: ResolvedOptions, host: RuntimeHost): Promise<Runtime> {
   tuneAllocator()
-  const cleanups: Cleanup[] = []
-  try {
-    const started = await start(resolved, host, (cleanup) => void cleanups.unshift(cleanup))
-    return { ...started, stop: () => runAll(cleanups) }
-  } catch (thrown) {
-    await runAll(cleanups).catch((error: unknown) =>
-      host.logger.error('cleanup after a failed start failed', { error }),
-    )
-    throw explainFailure(thrown, resolved)
+  for (let attempt = 1; ; attempt++) {
+    const cleanups: Cleanup[] = []
+    const progress = { isRecovering: false }
+    try {
+      const started = await start(resolved, host, (cleanup) => void cleanups.unshift(cleanup), progress)
+      return { ...started, stop: () => runAll(cleanups) }
+    } catch (thrown) {
+      await runAll(cleanups).catch((error: unknown) =>
+        host.logger.error('cleanup after a failed start failed', { error }),
+      )
+      const error = explainFailure(thrown, resolved)
+      if (error.name !== 'diskFull' || !progress.isRecovering || attempt === FULL_DISK_ATTEMPTS) throw error
+      host.logger.warning('the disk was full during the start; starting again', { error })
+    }
   }
 }
 
-/** Deferred cleanups run in reverse order. */
+/** Deferred cleanups run in reverse order. `progress.isRecovering` is set once any restore has ended, and the node opens its data. */
 async function start(
   resolved: ResolvedOptions,
   { processId, isPretty, listeners = ALL_LISTENERS, ...host }: RuntimeHost,
   defer: (cleanup: Cleanup) => void,
+  progress: { isRecovering: boolean },
 ): Promise<Omit<Runtime, 'stop'>> {
   const [password, backupKey] = [await loadPassword(resolved), await loadBackupKey(resolved)]
   const fence = await lockDirectory(resolved, { processId, logger: host.logger }, !listeners.peer, defer)
@@ -149,6 +162,7 @@ async function start(
     if (listeners.redis && listeners.http) await writeEndpoints(fence.directory, endpoints, file)
     return endpoints
   }
+  progress.isRecovering = true
   const node = await startNode(restrict(composed.world, listeners), {
     ...options,
     ...hostOptions(host, listeners),
