@@ -156,11 +156,9 @@ async function start(
     backupKey,
     takeover,
   })
-  const publish = async (started: RunningNode, file?: string): Promise<Endpoints> => {
+  const publish = (started: RunningNode, file?: string): Promise<Endpoints> => {
     const endpoints = { ...endpointsOf(started, options, { http, eraft, milvus }), ...tlsEndpoints(resolved) }
-    await fence.verify()
-    if (listeners.redis && listeners.http) await writeEndpoints(fence.directory, endpoints, file)
-    return endpoints
+    return publishEndpoints(fence, listeners, endpoints, file)
   }
   progress.isRecovering = true
   const node = await startNode(restrict(composed.world, listeners), {
@@ -267,6 +265,17 @@ async function awaitStop(stopping: Promise<void>, fence: DirectoryFence, logger:
     if (toStorageError(error).name === 'writesNotStored' || (await fence.check()) === null) throw error
     logger.info('the node stopped without flushing, because it lost its data directory', { error })
   }
+}
+
+async function publishEndpoints(
+  fence: DirectoryFence,
+  listeners: Listeners,
+  endpoints: Endpoints,
+  file?: string,
+): Promise<Endpoints> {
+  await fence.verify()
+  if (listeners.redis && listeners.http) await writeEndpoints(fence.directory, endpoints, file)
+  return endpoints
 }
 
 async function withdrawEndpoints(fence: DirectoryFence, file?: string): Promise<void> {
