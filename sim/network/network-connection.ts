@@ -252,7 +252,7 @@ export class SimConnection implements Connection {
     if (this.#state !== 'open') return
     const { random, out } = this.#world
     for (let first = this.#unsent[0]; first !== undefined; first = this.#unsent[0]) {
-      const windowFreeBytes = this.#world.out.conditions.windowBytes - this.#windowUsedBytes
+      const windowFreeBytes = out.conditions.windowBytes - this.#windowUsedBytes
       if (windowFreeBytes <= 0) return
       let length = Math.min(first.length, windowFreeBytes, out.packetBytesMax)
       if (length > 1 && random.next() < CUT_PROBABILITY) length = 1 + (random.u32() % (length - 1))
