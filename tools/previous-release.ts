@@ -73,6 +73,12 @@ export const RELEASE_0_11: PreviousRelease = {
   name: '0.11.0',
   commit: '973a56e4b00770f82af0bfbd38a1b580ec7836c5',
   clusterVersion: 11,
+  extraPaths: ['native'],
+}
+const RELEASE_0_12: PreviousRelease = {
+  name: '0.12.0',
+  commit: 'db6387979752ae345ff36f09056e0a14447fb793',
+  clusterVersion: 12,
   extraPaths: ['native', 'test/integration/api', 'docs/guide'],
 }
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
@@ -86,6 +92,7 @@ export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_9,
   RELEASE_0_10,
   RELEASE_0_11,
+  RELEASE_0_12,
 ]
 export const LATEST_RELEASE = PREVIOUS_RELEASES.at(-1) as PreviousRelease
 

@@ -1,4 +1,4 @@
-# From the root of a checkout: docker build --file deploy/docker/Dockerfile --tag holdfast:0.12.0 .
+# From the root of a checkout: docker build --file deploy/docker/Dockerfile --tag holdfast:0.13.0 .
 # The RocksDB binary is built for glibc, so the image is based on Debian.
 FROM node:26-bookworm-slim AS build
 RUN apt-get update && apt-get install -y --no-install-recommends libatomic1

@@ -9,13 +9,13 @@
  * The cluster version selects the replicated commands and their results. A group's state machine version follows it.
  * feature-versions.ts lists what each version adds, and state/machines/command-versions.ts the commands that require it.
  */
-export const CLUSTER_VERSION_MAX = 12
+export const CLUSTER_VERSION_MAX = 13
 /**
- * The oldest cluster version at which a node serves: the newest version of the previous release. A node applies the entries of
- * every earlier version, and raises such data to this one at startup (server/node/startup/startup-upgrade.ts).
+ * The oldest cluster version at which a node serves. A node applies the entries of every earlier version, and raises such data
+ * to this one at startup (server/node/startup/startup-upgrade.ts).
  */
 export const CLUSTER_VERSION_MIN = 11
-/** The only release from which a cluster can be upgraded node by node. */
+/** The release that introduced `CLUSTER_VERSION_MIN`. No older one can share a cluster with this release. */
 export const PREVIOUS_RELEASE = '0.11.0'
 
 /** The cluster versions at which a node can serve, both ends included. */

@@ -1,5 +1,5 @@
 /** The version of this build; package.json says the same (checked by a test). */
-export const HOLDFAST_VERSION = '0.12.0'
+export const HOLDFAST_VERSION = '0.13.0'
 
 /** The Redis release that Holdfast is tested against and reports. Clients and scripts use it to detect features. */
 export const REDIS_VERSION = '7.2.11'
