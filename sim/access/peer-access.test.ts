@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { test } from 'node:test'
+import { CLUSTER_VERSION_MAX } from '../../src/base/format-versions.ts'
 import type { KeepaliveTarget } from '../../src/env/keepalive.ts'
 import type { Connection } from '../../src/env/network.ts'
 import { FrameSplitter, FrameType, makeFrame } from '../../src/replica/transport/frame.ts'
@@ -42,7 +43,9 @@ async function assertClosed(world: PeerCluster, target: SimNode, from: SimNode):
 
 async function releaseHold(world: PeerCluster, nodes: readonly SimNode[]): Promise<void> {
   await world.call(nodes[0] as SimNode, 'HOLDFAST.UPGRADE RELEASE')
-  await world.until('the version rises', () => nodes.every(({ running }) => running?.clusterVersion() === 12))
+  await world.until('the version rises', () =>
+    nodes.every(({ running }) => running?.clusterVersion() === CLUSTER_VERSION_MAX),
+  )
   for (const node of nodes) node.changes = { ...node.changes, holdClusterVersion: null }
   await world.cluster.run(5_000)
 }
@@ -218,7 +221,7 @@ test('a node that was down while the key was created needs the current password,
   const [n1, n2, n3] = world.members
   await world.call(n1, 'HOLDFAST.UPGRADE RELEASE')
   await world.until('the version rises', () =>
-    world.members.some(({ running }) => running?.clusterVersion() === 12),
+    world.members.some(({ running }) => running?.clusterVersion() === CLUSTER_VERSION_MAX),
   )
   n3.crash('reset', true)
   await releaseHold(world, [n1, n2])

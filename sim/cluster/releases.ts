@@ -7,13 +7,15 @@
  */
 
 import assert from 'node:assert/strict'
-import { CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
+import { CLUSTER_VERSION_MAX, CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
 import type { Context, Machine } from '../../src/base/machine.ts'
 import { makeMachines } from '../../src/server/routing/machines.ts'
 import type { KvCommand } from '../../src/state/keys/command.ts'
 
 /** A release that knows every future version. */
 export const NEWEST_RELEASE = Number.MAX_SAFE_INTEGER
+/** The release from which a cluster rolls forward. Each release adds one cluster version. */
+export const PREVIOUS_RELEASE: number = CLUSTER_VERSION_MAX - 1
 
 /** Only a node that serves sends these commands, so they must never be applied below `CLUSTER_VERSION_MIN`. */
 const CLIENT_KINDS: ReadonlySet<string> = new Set(['client', 'transaction', 'shard'])

@@ -3,7 +3,7 @@
  * some have all (swarm testing). Bursts of faults (storms) alternate with quiet periods, so that each storm has new data to
  * put at risk.
  */
-import { CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
+import { PREVIOUS_RELEASE } from '../cluster/releases.ts'
 import type { SimRandom } from '../world/random.ts'
 
 const FAULT_KINDS = [
@@ -105,7 +105,7 @@ export function drawFaultPlan(random: SimRandom): FaultPlan {
     clockJumpMsMax: hasClockFaults ? random.pick([50, 600, 5_000]) : 0,
     disturbsFormation: random.chance(0.2),
     losesMajority: random.chance(MAJORITY_LOSS_SHARE),
-    previousRelease: CLUSTER_VERSION_MIN,
+    previousRelease: PREVIOUS_RELEASE,
     faultsMax: Number.POSITIVE_INFINITY,
   }
 }

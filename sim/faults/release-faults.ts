@@ -3,9 +3,8 @@
  * groups advance. When it finds that version in its engine, its WAL or a snapshot, it must exit without serving from that
  * state.
  */
-import { CLUSTER_VERSION_MIN } from '../../src/base/format-versions.ts'
 import { encodePayload } from '../../src/replica/log/entry-payload.ts'
-import { NEWEST_RELEASE } from '../cluster/releases.ts'
+import { NEWEST_RELEASE, PREVIOUS_RELEASE } from '../cluster/releases.ts'
 import type { FaultContext, Injectors } from './fault-context.ts'
 
 /** The share of these faults that downgrade the binary, which may then not know the version in its own engines. */
@@ -18,7 +17,7 @@ export const RELEASE_FAULTS: Injectors = {
     const node = random.pick(context.cluster.nodes)
     if (!node.isUp || node.release !== NEWEST_RELEASE) return false
     node.release = random.chance(SET_BACK_SHARE)
-      ? random.between(CLUSTER_VERSION_MIN, currentVersion(context))
+      ? random.between(PREVIOUS_RELEASE, currentVersion(context))
       : currentVersion(context)
     context.note(node, 'is downgraded to an old release', { release: node.release })
     const downMs = context.downMs()
@@ -37,7 +36,7 @@ export function versionEntry(machineVersion: number): Uint8Array {
 }
 
 function currentVersion(context: FaultContext): number {
-  return Math.floor(context.cluster.scheduler.nowMs) + CLUSTER_VERSION_MIN
+  return Math.floor(context.cluster.scheduler.nowMs) + PREVIOUS_RELEASE
 }
 
 /** Raises the versions without checking that every replica supports them, which is the mistake under test. */

@@ -3,11 +3,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { ClientReply } from '../../../../sim/cluster/redis-client.ts'
+import { PREVIOUS_RELEASE as PREVIOUS } from '../../../../sim/cluster/releases.ts'
 import { type Scenario, startScenario } from '../../../../sim/cluster/scenario.ts'
 import type { SimNode } from '../../../../sim/cluster/sim-node.ts'
 import {
   CLUSTER_VERSION_MAX as NEWEST,
-  CLUSTER_VERSION_MIN as PREVIOUS,
+  CLUSTER_VERSION_MIN as OLDEST,
 } from '../../../base/format-versions.ts'
 import type { NodeId } from '../../../base/ids.ts'
 import { kvCommands } from '../../../state/keys/command-table.ts'
@@ -150,14 +151,14 @@ test('the value limit of version-1 entries survives a restart with another limit
 })
 
 test('an old version rises only to one at which this release serves, and not while an older release is a member', () => {
-  const current = { nodeId: 'n1' as NodeId, supported: { min: PREVIOUS, max: NEWEST }, hold: null }
+  const current = { nodeId: 'n1' as NodeId, supported: { min: OLDEST, max: NEWEST }, hold: null }
   const agreedWith = (other: Partial<MemberVersions>, clusterVersion = 5): number =>
     agreedVersion({ clusterVersion, members: [current, { ...current, ...other }] })
-  const older = { supported: { min: 1, max: PREVIOUS } }
-  assert.deepEqual([agreedWith({}), agreedWith({ hold: PREVIOUS })], [NEWEST, PREVIOUS])
+  const older = { supported: { min: 1, max: OLDEST } }
+  assert.deepEqual([agreedWith({}), agreedWith({ hold: OLDEST })], [NEWEST, OLDEST])
   assert.deepEqual(
-    [agreedWith(older), agreedWith({ hold: PREVIOUS - 1 }), agreedWith({ supported: null })],
+    [agreedWith(older), agreedWith({ hold: OLDEST - 1 }), agreedWith({ supported: null })],
     [5, 5, 5],
   )
-  assert.equal(agreedWith(older, PREVIOUS), PREVIOUS)
+  assert.equal(agreedWith(older, OLDEST), OLDEST)
 })
