@@ -79,7 +79,7 @@ const RELEASE_0_12: PreviousRelease = {
   name: '0.12.0',
   commit: 'db6387979752ae345ff36f09056e0a14447fb793',
   clusterVersion: 12,
-  extraPaths: ['native', 'test/integration/api', 'docs/guide'],
+  extraPaths: ['native', 'test/integration/api', 'docs'],
 }
 export const PREVIOUS_RELEASES: readonly PreviousRelease[] = [
   RELEASE_0_1,

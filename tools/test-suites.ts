@@ -1,26 +1,17 @@
 /**
- * Assigns test files to `npm test` and `npm run test:long`.
+ * Assigns test files to `npm test` and to the two parts of `npm run test:long`.
  *
- * `npm test` runs the unit tests under `src` and the process tests in `SMOKE_TESTS`. The long run has everything else:
- * the other files of `test/integration`, the tests under `sim`, `tools` and `bench`, and the files in `SLOW_UNIT_TESTS`
- * and `SWEEPS`.
+ * `npm test` runs the unit tests under `src`, and `QUICK_TESTS`. The long run has everything else: most of `test/integration`,
+ * the tests under `sim`, `tools` and `bench`, and the files in `SLOW_UNIT_TESTS` and `SWEEPS`. Its part `core` is what the gate
+ * lists (ci/gate.ts), and `rest` runs before a release.
  */
 import assert from 'node:assert/strict'
 import { globSync, readFileSync } from 'node:fs'
 import path from 'node:path'
+import { CORE_JOBS } from './ci/gate.ts'
 import { PROJECT_ROOT } from './source-files.ts'
 
-/** Sorted paths relative to the root. No file is in two suites. */
-export type TestSuites = {
-  /** Unit tests that use no real clock, socket or process, so a slow CPU cannot fail them. They run at low priority. */
-  readonly virtualTime: readonly string[]
-  /** All other unit tests. */
-  readonly realTime: readonly string[]
-  /** Tests that inject a fault at every position in turn, or hundreds at random positions. Each gets its own process. */
-  readonly sweeps: readonly string[]
-  /** Tests that start real nodes. */
-  readonly process: readonly string[]
-}
+export type TestRun = 'quick' | 'core' | 'rest'
 
 /** Directories whose code runs on a simulated environment or needs none. */
 const SIMULATED = /^(sim|src\/(base|env|milvus|raft|redis|replica|server|state|storage))\//
@@ -28,6 +19,7 @@ const SIMULATED = /^(sim|src\/(base|env|milvus|raft|redis|replica|server|state|s
 const REAL_TIME =
   /performance\.now|Date\.now|hrtime|timeout: \d|node:(timers|net|child_process)|env-node\/|(seed-runner|trial|object-store-suite)\.ts/
 
+/** Tests that inject a fault at every position in turn, or hundreds at random positions. */
 const SWEEPS = [
   'sim/availability/run-availability.test.ts',
   'sim/backup/run-cuts.test.ts',
@@ -125,52 +117,46 @@ const SLOW_UNIT_TESTS = [
   'src/state/tables/shard/merge-run.test.ts',
 ]
 
-/** The embedded library, and a node process with a Redis client. */
-const SMOKE_TESTS = [
+/** The embedded library, a node process with a Redis client, and the gate's budget. */
+const QUICK_TESTS = [
   'test/integration/protocols/half-closed-client.test.ts',
   'test/integration/library/library.test.ts',
+  'tools/ci/gate.test.ts',
 ]
 
-/** Long tests that run only before a release: those of operator tools, of peripheral protocol features, and the widest sweeps. */
-const RELEASE_TESTS = [
-  /^test\/integration\/\w+\/(cli-|users-|client-|milvus-(examples|rbac|rest|snapshots|tools))/,
-  /^test\/integration\/\w+\/(access-warnings|alerts|backup-fallback|balancing|busy-nodes|changed-hosts|doctor|eraft)\./,
-  /^test\/integration\/\w+\/(inherited-snapshots|large-commands|limits|limits-under-load|migration-replay|open-files|overload|point-in-time|proof)\./,
-  /^test\/integration\/backups\/(library-fallback|restore-drill|restore-if-empty)\./,
-  /^sim\/(snapshots\/|backup\/run-handover|seeds\/(access|archive|backup|fault-matrix|seed-runner|start-crashes))/,
-]
-
-/** Whether CI runs the check or the test file for every change. */
-export function isCore(name: string): boolean {
-  return !RELEASE_TESTS.some((pattern) => pattern.test(name))
-}
-
-/** Throws if a list names a file that does not exist. */
-export function findTestSuites(run: 'quick' | 'long'): TestSuites {
+/** Sorted paths relative to the root. Throws if a list names a file that does not exist. */
+export function findTestFiles(run: TestRun): readonly string[] {
   const patterns = [
     '{src,sim,tools,bench}/**/*.test.ts',
     'test/integration/{backups,cli,cluster,library,limits,manual,protocols,search,security,storage,tables}/*.test.ts',
     'test/faults/fuzz/*.test.ts',
   ]
-  const all = globSync(patterns, { cwd: PROJECT_ROOT }).sort()
-  const missing = [...SWEEPS, ...SLOW_UNIT_TESTS, ...SMOKE_TESTS].filter((file) => !all.includes(file))
+  const all = globSync(patterns, { cwd: PROJECT_ROOT, exclude: ['**/node_modules'] }).sort()
+  const missing = [...SWEEPS, ...SLOW_UNIT_TESTS, ...QUICK_TESTS].filter((file) => !all.includes(file))
   assert(missing.length === 0, `tools/test-suites.ts lists files that do not exist: ${missing.join(', ')}`)
-  const files = all.filter((file) => isQuick(file) === (run === 'quick'))
-  const others = files.filter((file) => !SWEEPS.includes(file))
-  const unit = others.filter((file) => !file.startsWith('test/'))
-  return {
-    virtualTime: unit.filter(usesVirtualTime),
-    realTime: unit.filter((file) => !usesVirtualTime(file)),
-    sweeps: files.filter((file) => SWEEPS.includes(file)),
-    process: others.filter((file) => file.startsWith('test/')),
-  }
+  return all.filter((file) => runOf(file) === run)
 }
 
+/** A unit test shares its process with others. A sweep, and a test that starts real nodes, each get their own. */
+export function kindOf(file: string): 'unit tests' | 'sweeps' | 'process tests' {
+  if (SWEEPS.includes(file)) return 'sweeps'
+  return file.startsWith('test/') ? 'process tests' : 'unit tests'
+}
+
+/** The path or glob by which the gate lists the file. */
+export function coreEntryOf(file: string): string | undefined {
+  if (file in CORE_JOBS) return file
+  if (kindOf(file) !== 'unit tests') return undefined
+  return Object.keys(CORE_JOBS).find((entry) => entry.includes('*') && path.matchesGlob(file, entry))
+}
+
+/** Whether the test uses no real clock, socket or process. A slow CPU cannot fail such a test, so it runs at low priority. */
 export function usesVirtualTime(file: string): boolean {
   return SIMULATED.test(file) && !REAL_TIME.test(readFileSync(path.join(PROJECT_ROOT, file), 'utf8'))
 }
 
-function isQuick(file: string): boolean {
-  if (!file.startsWith('src/')) return SMOKE_TESTS.includes(file)
-  return !SWEEPS.includes(file) && !SLOW_UNIT_TESTS.includes(file)
+function runOf(file: string): TestRun {
+  const isSlow = SWEEPS.includes(file) || SLOW_UNIT_TESTS.includes(file)
+  if (QUICK_TESTS.includes(file) || (file.startsWith('src/') && !isSlow)) return 'quick'
+  return coreEntryOf(file) === undefined ? 'rest' : 'core'
 }

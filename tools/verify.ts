@@ -2,7 +2,7 @@
  * `npm test`: the type check, and the quick tests of test-suites.ts. Changes no source file.
  *
  *   --long         the other static checks and the long tests instead (`npm run test:long`)
- *   --part PART    with --long: `core`, the checks and tests that CI runs for every change, or `rest`
+ *   --part PART    with --long: `core`, the checks and tests of the gate (ci/gate.ts), or `rest`
  *   --shard K/N    only every Nth job, starting with the Kth
  *   --static       all static checks and no tests (`npm run lint`)
  *   --only REGEXP  only the checks and test files whose names match
@@ -19,10 +19,11 @@ import path from 'node:path'
 import { text } from 'node:stream/consumers'
 import { parseArgs } from 'node:util'
 import { V8_FLAGS } from '../sim/seeds/v8-flags.ts'
+import { CORE_JOBS } from './ci/gate.ts'
 import { runJobs } from './job-scheduler.ts'
 import { shardOf } from './shard-option.ts'
 import { PROJECT_ROOT } from './source-files.ts'
-import { findTestSuites, isCore, usesVirtualTime } from './test-suites.ts'
+import { coreEntryOf, findTestFiles, kindOf, usesVirtualTime } from './test-suites.ts'
 import { findEmptyTestFiles, findSkips, parseTestSummary } from './test-summary.ts'
 
 type Outcome = {
@@ -62,20 +63,44 @@ const { values: flags } = parseArgs({
   },
 })
 assert([undefined, 'core', 'rest'].includes(flags.part), '--part must be core or rest')
-const isSelected = (name: string): boolean =>
-  new RegExp(flags.only ?? '').test(name) && flags.part !== (isCore(name) ? 'rest' : 'core')
+const isSelected = (name: string): boolean => new RegExp(flags.only ?? '').test(name)
 
 function planJobs(): readonly Job[] {
   const checks = staticChecks().filter(({ step }) => isSelected(step))
   if (flags.static === true) return checks
-  const suites = findTestSuites(flags.long === true ? 'long' : 'quick')
+  if (flags.long !== true) return [...checks, ...testJobs(findTestFiles('quick'))]
   return [
-    ...checks,
-    ...unitBatches(suites.virtualTime, VIRTUAL_TIME_BATCHES, false),
-    ...unitBatches(suites.realTime, 1, true),
-    ...perFile('sweeps', suites.sweeps),
-    ...perFile('process tests', suites.process),
+    ...(flags.part === 'rest' ? [] : coreJobs(checks)),
+    ...(flags.part === 'core' ? [] : testJobs(findTestFiles('rest'))),
   ]
+}
+
+/** One job for each entry of the gate's list, the longest first. */
+function coreJobs(checks: readonly Job[]): readonly Job[] {
+  const entries = Map.groupBy(findTestFiles('core').filter(isSelected), (file) => coreEntryOf(file) ?? file)
+  const secondsOf = ({ label }: Job): number =>
+    CORE_JOBS[label] ?? assert.fail(`tools/ci/gate.ts does not list ${label}`)
+  return [...checks, ...[...entries].map(([entry, files]) => testJob(entry, files))].toSorted(
+    (left, right) => secondsOf(right) - secondsOf(left),
+  )
+}
+
+/** A process per file would cost more than most unit test files do. Of the others, large files tend to run longest, so they start first. */
+function testJobs(files: readonly string[]): readonly Job[] {
+  const isUnit = (file: string): boolean => kindOf(file) === 'unit tests'
+  const { virtual = [], real = [] } = Object.groupBy(files.filter(isUnit), (file) =>
+    usesVirtualTime(file) ? 'virtual' : 'real',
+  )
+  const size = Math.ceil(virtual.length / VIRTUAL_TIME_BATCHES)
+  const batches = Array.from({ length: VIRTUAL_TIME_BATCHES }, (_, at) =>
+    virtual.slice(at * size, (at + 1) * size),
+  )
+  const sizeOf = (file: string): number => statSync(path.join(PROJECT_ROOT, file)).size
+  const others = files.filter((file) => !isUnit(file)).toSorted((left, right) => sizeOf(right) - sizeOf(left))
+  return [...batches, real, ...others.map((file) => [file])]
+    .map((batch) => batch.filter(isSelected))
+    .filter((batch) => batch.length > 0)
+    .map((batch) => testJob([...new Set([batch[0], batch.at(-1)])].join(' to '), batch))
 }
 
 function staticChecks(): readonly Job[] {
@@ -103,33 +128,15 @@ function check(step: string, command: readonly string[], coverageIn?: RegExp): J
   return { step, label: step, isRealTime: false, command, evaluate }
 }
 
-/** A process per file would cost more than most unit test files do. The simulator's V8 flags save a sixth of the time. */
-function unitBatches(suite: readonly string[], count: number, isRealTime: boolean): readonly Job[] {
-  const size = Math.ceil(suite.length / count)
-  return Array.from({ length: count }, (_, at) => suite.slice(at * size, (at + 1) * size).filter(isSelected))
-    .filter((files) => files.length > 0)
-    .map((files) => ({
-      step: 'unit tests',
-      label: `${files[0]} to ${files.at(-1)}`,
-      isRealTime,
-      command: [...NODE_TEST, ...V8_FLAGS, '--test-isolation=none', ...files],
-      evaluate: evaluateTests,
-    }))
-}
-
-/** Large files tend to run longest, so they start first. */
-function perFile(step: string, files: readonly string[]): readonly Job[] {
-  const sizeOf = (file: string): number => statSync(path.join(PROJECT_ROOT, file)).size
-  return files
-    .filter(isSelected)
-    .toSorted((left, right) => sizeOf(right) - sizeOf(left))
-    .map((label) => ({
-      step,
-      label,
-      isRealTime: true,
-      command: [...NODE_TEST, ...(usesVirtualTime(label) ? V8_FLAGS : []), label],
-      evaluate: evaluateTests,
-    }))
+/**
+ * Runs files of one kind in one process. Simulated tests are background jobs, so they run beside those that wait in real time.
+ * The simulator's V8 flags save a sixth of the time.
+ */
+function testJob(label: string, files: readonly string[]): Job {
+  const step = kindOf(files[0] ?? assert.fail(`${label} has no file`))
+  const isRealTime = !files.every(usesVirtualTime)
+  const options = step === 'unit tests' ? [...V8_FLAGS, '--test-isolation=none'] : isRealTime ? [] : V8_FLAGS
+  return { step, label, isRealTime, command: [...NODE_TEST, ...options, ...files], evaluate: evaluateTests }
 }
 
 function evaluateTests(code: number | null, output: string): Outcome {

@@ -12,4 +12,4 @@ jobs:
   suites:
     uses: ./.github/workflows/suites.yml
     with:
-      stage: --nightly
+      selection: --nightly

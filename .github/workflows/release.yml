@@ -15,7 +15,7 @@ jobs:
   suites:
     uses: ./.github/workflows/suites.yml
     with:
-      stage: --full
+      selection: --full
 
   # The runner's image has Buildah and Helm.
   build:

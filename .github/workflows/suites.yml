@@ -1,11 +1,11 @@
-# Runs each portable suite of one stage of tools/ci/suites.ts as a job of its own.
+# Runs each portable suite of one selection from tools/ci/suites.ts as a job of its own.
 name: suites
 
 on:
   workflow_call:
     inputs:
-      stage:
-        description: The option of .ci/run that selects the suites, or nothing for those of every change
+      selection:
+        description: The option of .ci/run that selects the suites, or nothing for the gate
         type: string
         default: ''
 
@@ -13,7 +13,7 @@ permissions:
   contents: read
 
 env:
-  STAGE: ${{ inputs.stage }}
+  SELECTION: ${{ inputs.selection }}
 
 jobs:
   list:
@@ -27,7 +27,7 @@ jobs:
           node-version: 26
       - id: list
         run: |
-          suites=$(.ci/run --list ${STAGE:+"$STAGE"})
+          suites=$(.ci/run --list ${SELECTION:+"$SELECTION"})
           echo "suites=$suites" >>"$GITHUB_OUTPUT"
 
   suite:
@@ -83,7 +83,7 @@ jobs:
       - run: |
           sudo git config --system --add safe.directory "$PWD"
           chmod o+x "$HOME"
-          sudo env "PATH=$PATH" CHROMIUM=/usr/bin/chromium .ci/run ${STAGE:+"$STAGE"} ${{ matrix.suite }}
+          sudo env "PATH=$PATH" CHROMIUM=/usr/bin/chromium .ci/run ${SELECTION:+"$SELECTION"} ${{ matrix.suite }}
       # The seeds are worth keeping even if a mutant has survived.
       - if: always() && matrix.suite == 'slow_mutants'
         uses: actions/cache/save@v4

@@ -6,8 +6,8 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { compileFunction } from 'node:vm'
 
-const PAGES = ['operations/failover', 'clients/sentinel']
-  .map((name) => readFileSync(new URL(`../../docs/${name}.md`, import.meta.url), 'utf8'))
+const PAGES = ['../../docs/operations/failover.md', '../../docs/clients/sentinel.md']
+  .map((page) => readFileSync(new URL(page, import.meta.url), 'utf8'))
   .join('\n')
 
 /** Returns the only code block that contains `marker`. */

@@ -1,4 +1,5 @@
 /** The final table of a run: the state and time of every suite on one tree. */
+import type { Inputs } from './inputs.ts'
 import { describeTree, RESULTS_DIRECTORY, type Result, type Tree } from './results.ts'
 import type { Suite } from './suite.ts'
 
@@ -9,7 +10,12 @@ export type Policy = {
   readonly allowedSkips: readonly string[]
 }
 
-export type Report = { readonly text: string; readonly isSuccess: boolean }
+export type Report = {
+  readonly text: string
+  readonly isSuccess: boolean
+  /** A run without success and without a failure has parts that have not run yet. */
+  readonly hasFailure: boolean
+}
 
 type State = Result['state'] | 'not run' | 'incomplete'
 type Row = {
@@ -24,9 +30,10 @@ export function reportOn(
   suites: readonly Suite[],
   results: readonly Result[],
   tree: Tree,
+  inputs: Inputs,
   policy: Policy,
 ): Report {
-  const rows = suites.map((suite) => rowOf(suite, results, tree))
+  const rows = suites.map((suite) => rowOf(suite, results, inputs.digestOf(suite)))
   const isAccepted = ({ name, state }: Row): boolean =>
     state === 'passed' || (state === 'skipped' && (!policy.isRelease || policy.allowedSkips.includes(name)))
   const width = Math.max(...rows.map(({ name }) => name.length))
@@ -40,30 +47,33 @@ export function reportOn(
     ([state, { length }]) => `${state}: ${length}`,
   )
   const isSuccess = rows.every(isAccepted)
+  const isUnfinished = ({ state }: Row): boolean => state === 'not run' || state === 'incomplete'
   const total = formatTime(rows.reduce((sum, { seconds }) => sum + seconds, 0))
   const text = [
     `\n== suites on ${describeTree(tree)}; logs in ${RESULTS_DIRECTORY}/${tree.id.slice(0, 8)} ==`,
     ...lines,
     `== ${isSuccess ? 'ok' : 'NOT OK'} (${counts.join(', ')}); the suites' times add up to ${total} ==`,
   ].join('\n')
-  return { text, isSuccess }
+  return { text, isSuccess, hasFailure: rows.some((row) => !isAccepted(row) && !isUnfinished(row)) }
 }
 
-function rowOf(suite: Suite, results: readonly Result[], tree: Tree): Row {
+function rowOf(suite: Suite, results: readonly Result[], digest: string): Row {
   const own = results.filter((result) => result.suite === suite.name)
-  const latestOn = ({ id }: Tree): readonly Result[] =>
-    suite.parts.flatMap((part) => own.findLast((each) => each.tree.id === id && each.command === part) ?? [])
-  const latest = latestOn(tree)
+  const latestOn = (inputs: string): readonly Result[] =>
+    suite.parts.flatMap(
+      (part) => own.findLast((each) => each.inputs === inputs && each.command === part) ?? [],
+    )
+  const latest = latestOn(digest)
   const state = stateOf(suite, latest)
   const notes = latest.flatMap((result) =>
     result.notes.map((note) => (result.state === 'failed' ? `${note}: ${result.command}` : note)),
   )
-  const failures = own.filter((result) => result.tree.id === tree.id && result.state === 'failed').length
-  if (state === 'passed' && failures > 0) notes.push(`earlier failures on this tree: ${failures}`)
+  const failures = own.filter((result) => result.inputs === digest && result.state === 'failed').length
+  if (state === 'passed' && failures > 0) notes.push(`earlier failures on these files: ${failures}`)
   if (state === 'incomplete') notes.push(`${latest.length} of ${suite.parts.length} parts have run`)
   if (state === 'not run') {
-    const pass = own.findLast((result) => stateOf(suite, latestOn(result.tree)) === 'passed')
-    if (pass !== undefined) notes.push(`last passed on another tree: ${describeTree(pass.tree)}`)
+    const pass = own.findLast((result) => stateOf(suite, latestOn(result.inputs)) === 'passed')
+    if (pass !== undefined) notes.push(`its files have changed since it passed on ${describeTree(pass.tree)}`)
   }
   const seconds = latest.reduce((sum, result) => sum + result.seconds, 0)
   return { name: suite.name, state, seconds, notes: [...new Set(notes)] }

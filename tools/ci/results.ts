@@ -1,13 +1,14 @@
 /**
- * Records the result of each part for the tree that it ran on, in the ignored directory `.ci/results`.
+ * Records the result of each part in the ignored directory `.ci/results`, with a digest of the files that its suite reads.
  *
- * The tree is the Git tree of the working directory: the tracked files as they are on disk, and the untracked ones that Git
- * does not ignore. Any edit therefore gives another tree, while amending a commit's message or tagging it does not.
+ * Those files are taken from the Git tree of the working directory: the tracked files as they are on disk, and the untracked ones
+ * that Git does not ignore. A result therefore does not depend on whether an edit is committed.
  */
 import { execFileSync } from 'node:child_process'
 import { appendFileSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { Inputs } from './inputs.ts'
 
 export type Tree = {
   readonly id: string
@@ -19,6 +20,8 @@ export type Tree = {
 
 export type Result = {
   readonly tree: Tree
+  /** The digest of the suite's inputs. The result is valid on every tree that gives the same digest. */
+  readonly inputs: string
   readonly suite: string
   readonly command: string
   readonly state: 'passed' | 'skipped' | 'failed'
@@ -30,6 +33,7 @@ export type Result = {
 
 export const RESULTS_DIRECTORY = '.ci/results'
 const RESULTS_FILE = `${RESULTS_DIRECTORY}/results.jsonl`
+const LISTING_BYTES_MAX = 64 * 1024 * 1024
 
 /** Uses a temporary index, so the checkout's own stays as it is. */
 export function readTree(root: string): Tree {
@@ -46,6 +50,18 @@ export function readTree(root: string): Tree {
   } finally {
     rmSync(scratch, { recursive: true })
   }
+}
+
+/** `tree` must be the current one. */
+export function readInputs(root: string, tree: Tree): Inputs {
+  const listing = execFileSync('git', ['ls-tree', '-r', '-z', tree.id], {
+    cwd: root,
+    encoding: 'utf8',
+    maxBuffer: LISTING_BYTES_MAX,
+  })
+  // An entry has the file's mode, type and object ID, then a tab and the path.
+  const entries = [...listing.matchAll(/([^\t]+)\t([^\0]+)\0/g)]
+  return new Inputs(root, new Map(entries.map(([, content = '', file = '']) => [file, content])))
 }
 
 export function describeTree({ id, commit, isDirty }: Tree): string {

@@ -1,9 +1,17 @@
 /** Runs tiny suites in a temporary Git repository. */
 import assert from 'node:assert/strict'
 import { execFileSync, spawnSync } from 'node:child_process'
-import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  appendFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { readResults } from './results.ts'
 import { type RunOptions, runSuites } from './run-suites.ts'
@@ -17,7 +25,7 @@ const FILES = {
 }
 
 function suite(name: string, ...parts: string[]): Suite {
-  return { name, parts, summary: '', stages: ['change'], load: 'alone' }
+  return { name, parts, summary: '', runsFor: ['release'], load: 'alone' }
 }
 
 function createCheckout(t: TestContext) {
@@ -54,7 +62,7 @@ test('a run continues after a failure, and the next one repeats only what has no
   writeFileSync(join(root, 'fixed.out'), '')
   const resumed = await run(suites)
   assert.equal(resumed.isSuccess, true)
-  assert.match(resumed.text, /earlier failures on this tree: 1/)
+  assert.match(resumed.text, /earlier failures on these files: 1/)
   assert.equal(read('ran.out'), 'b\nc\na\n')
   await run(suites, { repeated: ['second'] })
   assert.equal(read('ran.out'), 'b\nc\na\nc\n')
@@ -75,15 +83,66 @@ test("a pass belongs to the files that it ran on, and a dirty tree is not the co
   assert.equal(read('ran.out'), 'xx')
   appendFileSync(join(root, 'one.test.mjs'), '\n')
   const { text } = await run(suites, { signal: AbortSignal.abort() })
-  assert.match(text, /only +NOT RUN\n +last passed on another tree/)
+  assert.match(text, /only +NOT RUN\n +its files have changed since it passed on tree/)
 })
 
-test('a part during which a file changes is not recorded, and ends a release', async (t) => {
+test('a pass stays valid until a file that its suite reads changes', async (t) => {
+  const { root, run, read } = createCheckout(t)
+  const write = (name: string, text: string): void => {
+    mkdirSync(join(root, dirname(name)), { recursive: true })
+    appendFileSync(join(root, name), text)
+  }
+  write(
+    'checks/main.mjs',
+    "// See docs/design.md\nimport '../shared/helper.mjs'\nconst page = (name) => `docs/guide/${name}.md`\n",
+  )
+  write('shared/helper.mjs', '')
+  const suites = [{ ...suite('only', 'node checks/main.mjs; printf x >>ran.out'), reads: ['declared/'] }]
+  await run(suites)
+  const repeatsAfterEditOf = async (name: string): Promise<boolean> => {
+    const before = read('ran.out')
+    write(name, '\n')
+    assert.equal((await run(suites, { isRelease: true })).isSuccess, true)
+    return read('ran.out') !== before
+  }
+  for (const name of [
+    'README.md',
+    'docs/design.md',
+    'shared/other.mjs',
+    'src/a.test.ts',
+    'checks/b.test.mjs',
+  ])
+    assert.equal(await repeatsAfterEditOf(name), false, name)
+  for (const name of [
+    'src/a.ts',
+    'shared/helper.mjs',
+    'checks/data/rows.csv',
+    'docs/guide/new.md',
+    'declared/a',
+  ])
+    assert.equal(await repeatsAfterEditOf(name), true, name)
+})
+
+test('a stage starts only the parts that fit into it, and the next stage continues', async (t) => {
+  const { run, read } = createCheckout(t)
+  const slow = { ...suite('slow', 'printf a >>ran.out', 'printf b >>ran.out'), timeoutMinutes: 200 }
+  const suites = [slow, suite('fast', 'printf c >>ran.out')]
+  const stage = { isRelease: true, stageMs: 75 * 60_000 }
+  assert.partialDeepStrictEqual(await run(suites, stage), { isSuccess: false, hasFailure: false })
+  assert.equal(read('ran.out'), 'ac')
+  assert.equal((await run(suites, stage)).isSuccess, true)
+  assert.equal(read('ran.out'), 'acb')
+  assert.equal((await run([suite('fails', 'false'), slow], stage)).hasFailure, true)
+})
+
+test('a part during which one of its files changes is not recorded, and a release does not start the next', async (t) => {
   const { root, run } = createCheckout(t)
   const suites = [suite('edits', 'echo >>new.txt'), suite('later', 'true')]
-  assert.match((await run(suites)).text, /edits +passed.*\n +not recorded, because files changed/)
+  assert.match((await run(suites)).text, /edits +passed.*\n +not recorded, because its files changed/)
   assert.match((await run(suites, { isRelease: true })).text, /edits +FAILED.*\n.*\nlater +NOT RUN/)
   assert.deepEqual(readResults(root), [])
+  const page = suite('page', 'name=README; echo >>$name.md')
+  assert.equal((await run([page], { isRelease: true })).isSuccess, true)
 })
 
 test('a truncated record loses no other', async (t) => {

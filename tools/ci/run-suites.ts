@@ -1,25 +1,29 @@
-/** Runs suites part by part. A failure stops nothing else, and a part that has passed on the same tree does not run again. */
+/** Runs suites part by part. A failure stops nothing else, and a part that has passed on the same files does not run again. */
 import { appendFileSync, mkdirSync } from 'node:fs'
 import { join } from 'node:path'
 import { stripVTControlCharacters } from 'node:util'
+import type { Inputs } from './inputs.ts'
 import { type Policy, type Report, reportOn } from './report.ts'
 import {
   appendResult,
   describeTree,
   RESULTS_DIRECTORY,
   type Result,
+  readInputs,
   readResults,
   readTree,
   type Tree,
 } from './results.ts'
 import { runCommand } from './run-command.ts'
-import { nextSuite, type Suite, TIMEOUT_MINUTES } from './suite.ts'
+import { nextSuite, type Suite, slowPartMs, TIMEOUT_MINUTES } from './suite.ts'
 import { judge, type Verdict } from './verdict.ts'
 
 export type RunOptions = Policy & {
   readonly root: string
-  /** The suites that run even if they have passed on this tree. */
+  /** The suites that run even if they have passed on the same files. */
   readonly repeated: readonly string[]
+  /** The length of a stage. After its first part, the run starts only those that would end within this time on a slow host. */
+  readonly stageMs?: number
   /** Ends the running commands, and starts no more. */
   readonly signal: AbortSignal
   readonly print: (line: string) => void
@@ -32,13 +36,17 @@ export function runSuites(suites: readonly Suite[], options: RunOptions): Promis
 class Run {
   readonly #options: RunOptions
   readonly #tree: Tree
+  readonly #inputs: Inputs
   readonly #results: Result[]
+  readonly #startMs = performance.now()
+  #hasStartedPart = false
   /** By command. Null means interrupted. */
   readonly #setups = new Map<string, Promise<Verdict | null>>()
 
   constructor(options: RunOptions) {
     this.#options = options
     this.#tree = readTree(options.root)
+    this.#inputs = readInputs(options.root, this.#tree)
     this.#results = readResults(options.root).filter(({ suite }) => !options.repeated.includes(suite))
   }
 
@@ -56,15 +64,17 @@ class Run {
           this.#runSuite(suite).then(() => running.delete(suite)),
         )
       } else if (running.size > 0) await Promise.race(running.values())
-      else return reportOn(suites, this.#results, this.#tree, this.#options)
+      else return reportOn(suites, this.#results, this.#tree, this.#inputs, this.#options)
     }
   }
 
   /** A part that skipped tests runs again, because the host may now have what it lacked. */
-  #partsLeft({ name, parts }: Suite): readonly string[] {
+  #partsLeft(suite: Suite): readonly string[] {
+    const { name, parts } = suite
+    const inputs = this.#inputs.digestOf(suite)
     return parts.filter((part) => {
       const last = this.#results.findLast(
-        ({ tree, suite, command }) => tree.id === this.#tree.id && suite === name && command === part,
+        (result) => result.inputs === inputs && result.suite === name && result.command === part,
       )
       const isSkipAllowed = last?.state === 'skipped' && this.#options.allowedSkips.includes(name)
       return last?.state !== 'passed' && !isSkipAllowed
@@ -72,40 +82,55 @@ class Run {
   }
 
   async #runSuite(suite: Suite): Promise<void> {
+    if (!this.#fitsStage(suite)) return
     const setup = await this.#setUp(suite)
     if (setup === null) return
+    const inputs = this.#inputs.digestOf(suite)
     for (const command of this.#partsLeft(suite)) {
-      const before = readTree(this.#options.root)
-      if (this.#options.isRelease && before.id !== this.#tree.id) {
-        // No pass could be recorded, so the remaining hours would be wasted.
-        this.#options.print(`== ${suite.name}: not run, because ${this.#describeChange(before)} ==`)
+      if (!this.#fitsStage(suite)) return
+      const change = this.#describeChange(suite)
+      if (this.#options.isRelease && change !== null) {
+        // The build may be outdated, so no pass could be recorded.
+        this.#options.print(`== ${suite.name}: not run, because ${change} ==`)
         return
       }
+      this.#hasStartedPart = true
       const startMs = performance.now()
       const verdict = setup.state === 'passed' ? await this.#execute(suite, command) : setup
       if (verdict === null) return
       const seconds = Math.round((performance.now() - startMs) / 1_000)
       const endedAt = new Date().toISOString()
-      this.#record({ tree: this.#tree, suite: suite.name, command, ...verdict, seconds, endedAt }, before)
+      const result = { tree: this.#tree, inputs, suite: suite.name, command, ...verdict, seconds, endedAt }
+      this.#record(result, change ?? this.#describeChange(suite))
     }
   }
 
-  /** A result belongs to the run's tree only if the files were unchanged when the part started and when it ended. */
-  #record(result: Result, before: Tree): void {
+  /** The first part always starts, so every stage makes progress. */
+  #fitsStage(suite: Suite): boolean {
+    const { stageMs = Number.POSITIVE_INFINITY } = this.#options
+    return !this.#hasStartedPart || performance.now() - this.#startMs + slowPartMs(suite) <= stageMs
+  }
+
+  /** A result is stored only if the suite's files were unchanged when the part started and when it ended. */
+  #record(result: Result, change: string | null): void {
     const { root, print, isRelease } = this.#options
-    const other = [before, readTree(root)].find(({ id }) => id !== this.#tree.id)
     print(`== ${result.suite}: ${result.state === 'failed' ? `FAILED: ${result.notes[0]}` : result.state} ==`)
-    if (other === undefined) {
+    if (change === null) {
       appendResult(root, result)
       this.#results.push(result)
     } else {
-      const notes = [...result.notes, `not recorded, because ${this.#describeChange(other)}`]
+      const notes = [...result.notes, `not recorded, because ${change}`]
       this.#results.push({ ...result, notes, state: isRelease ? 'failed' : result.state })
     }
   }
 
-  #describeChange({ id }: Tree): string {
-    return `files changed during the run (git diff --stat ${this.#tree.id.slice(0, 8)} ${id.slice(0, 8)})`
+  /** Returns null if the suite's files are as they were when the run began. */
+  #describeChange(suite: Suite): string | null {
+    const { root } = this.#options
+    const tree = readTree(root)
+    if (tree.id === this.#tree.id || readInputs(root, tree).digestOf(suite) === this.#inputs.digestOf(suite))
+      return null
+    return `its files changed during the run (git diff --stat ${this.#tree.id.slice(0, 8)} ${tree.id.slice(0, 8)})`
   }
 
   /** Suites share what they install, so each command waits for those before it. */

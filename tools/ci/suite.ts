@@ -1,7 +1,10 @@
 /** What a suite is, and which suites may run at the same time. The table is in suites.ts. */
 
-/** `change` is `.ci/run`, `release` is `.ci/run --full`, and `nightly` is the nightly workflow, which runs every portable suite. */
-export type Stage = 'change' | 'release' | 'nightly'
+/**
+ * `release` is `.ci/run --full`, and `nightly` is the nightly workflow, which runs every portable suite. A plain `.ci/run` runs the
+ * suites that gate.ts lists.
+ */
+export type Occasion = 'release' | 'nightly'
 
 /**
  * What a suite does to the host. Two suites run at a time where these allow it, because most leave a core idle.
@@ -19,13 +22,17 @@ export type Suite = {
   readonly summary: string
   /** What the host must provide besides Linux and the packages of setup-debian.sh. */
   readonly needs?: string
-  readonly stages: readonly Stage[]
+  readonly runsFor: readonly Occasion[]
   readonly load: Load
   /** Bash commands that install what the parts need. A run executes each command once, and never two at a time. */
   readonly setup?: readonly string[]
   /** Independent Bash commands of at most about 15 minutes. A resumed run omits those that have passed. */
   readonly parts: readonly string[]
-  /** The timeout of each command, if not `TIMEOUT_MINUTES`. */
+  /** The paths or globs of the test files that the parts run without naming them. */
+  readonly tests?: readonly string[]
+  /** Prefixes of the files that the parts read and that inputs.ts cannot find by itself. The empty prefix means every file. */
+  readonly reads?: readonly string[]
+  /** The timeout of each command, if not `TIMEOUT_MINUTES`. It is twice the time that the longest part takes on a slow host. */
   readonly timeoutMinutes?: number
   /** The image in which a workflow runs the suite, if the runner's Ubuntu does not do. */
   readonly container?: string
@@ -50,9 +57,14 @@ function mayOverlap(loads: readonly Load[]): boolean {
   return loads.includes('simulation') || loads.every((load) => load === 'shared')
 }
 
+/** How long a part of the suite may take on a slow host. */
+export function slowPartMs({ timeoutMinutes = TIMEOUT_MINUTES }: Suite): number {
+  return (timeoutMinutes / 2) * 60_000
+}
+
 /** Whether GitHub's runners can run the suite. */
-export function isPortable({ stages }: Suite): boolean {
-  return stages.includes('nightly')
+export function isPortable({ runsFor }: Suite): boolean {
+  return runsFor.includes('nightly')
 }
 
 /** The paths and globs of test files in a command. */

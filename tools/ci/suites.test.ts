@@ -5,41 +5,57 @@ import path from 'node:path'
 import { it } from 'node:test'
 import { CONTRIBUTING, withSuiteTable } from '../generators/generate-suite-table.ts'
 import { PROJECT_ROOT, readSourceFiles } from '../source-files.ts'
-import { findTestSuites } from '../test-suites.ts'
+import { readInputs, readTree } from './results.ts'
 import { testPatternsOf } from './suite.ts'
 import { SUITES } from './suites.ts'
 
 const commands = SUITES.flatMap(({ setup = [], parts }) => [...setup, ...parts])
 const testFiles = readSourceFiles()
   .map((file) => file.path)
-  .filter((file) => /\.test\.(ts|mjs)$/.test(file))
+  .filter((file) => /\.(test|spec)\.(ts|mjs|js)$/.test(file))
 
-it('each test file is run by `npm test`, by `npm run test:long` or by a command of a suite', () => {
-  const patterns = [
-    ...commands.flatMap(testPatternsOf),
-    'test/faults/{kubernetes,platforms}/*.test.ts', // Their run.sh
-  ]
-  const withoutCommand = testFiles.filter((file) => !patterns.some((glob) => path.matchesGlob(file, glob)))
-  const suites = [findTestSuites('quick'), findTestSuites('long')].flatMap((each) => Object.values(each))
-  assert.deepEqual(suites.flat().sort(), withoutCommand)
+it('every test file belongs to exactly one suite', () => {
+  const owners = new Map(testFiles.map((file): [string, string[]] => [file, []]))
+  for (const { name, parts, tests = [] } of SUITES)
+    for (const glob of new Set([...parts.flatMap(testPatternsOf), ...tests])) {
+      const files = owners.has(glob) ? [glob] : testFiles.filter((file) => path.matchesGlob(file, glob))
+      assert(files.length > 0, `${name}: no file matches ${glob}`)
+      for (const file of files) owners.get(file)?.push(name)
+    }
+  assert.deepEqual(
+    [...owners].filter(([, names]) => names.length !== 1),
+    [],
+  )
+  assert.equal(new Set(SUITES.map(({ name }) => name)).size, SUITES.length)
 })
 
-it('every script and test pattern of a suite exists', () => {
-  for (const glob of commands.flatMap(testPatternsOf))
-    assert(
-      testFiles.some((file) => path.matchesGlob(file, glob)),
-      `no file matches ${glob}`,
-    )
+it('every script of a suite exists', () => {
   for (const [script] of commands.join(' ').matchAll(/(?<= )[\w/-]+\.(ts|mjs|sh)\b/g))
     assert(existsSync(path.join(PROJECT_ROOT, script)), `${script} does not exist`)
 })
 
-it('a run for a change starts with `npm test` and has whole-cluster seeds, and a release repeats all of it', () => {
-  const change = SUITES.filter(({ stages }) => stages.includes('change'))
-  assert.deepEqual([change[0]?.setup, change[0]?.parts], [undefined, ['npm test']])
-  assert(change.some(({ parts }) => parts.some((part) => part.includes('npm run sim -- --seeds'))))
-  assert(change.every(({ stages }) => stages.includes('release')))
-  assert.equal(new Set(SUITES.map(({ name }) => name)).size, SUITES.length)
+it('a suite reads the product, its own scripts and the pages that it follows, and no other page', () => {
+  const inputs = readInputs(PROJECT_ROOT, readTree(PROJECT_ROOT))
+  const filesOf = (name: string) =>
+    inputs.filesOf(SUITES.find((suite) => suite.name === name) ?? assert.fail())
+  const assertReads = (name: string, ...files: string[]) =>
+    assert.deepEqual(
+      files.filter((file) => !filesOf(name).includes(file)),
+      [],
+      name,
+    )
+  assertReads('memory', 'src/raft/raft.ts', 'package-lock.json', 'test/faults/memory-limit/drill.ts')
+  assertReads('nemesis', 'sim/checkers/linearizability.ts', 'test/faults/nemesis/power-loss/shim.c')
+  assertReads('seeds', 'sim/seeds/seed-plan.ts')
+  assertReads('growth', 'docs/guide/growing.md')
+  assertReads('package', 'test/integration/api/listed-cases.ts')
+  assertReads('old_releases', 'test/compatibility/fixtures/cluster-1/nodes.tar.gz')
+  for (const name of ['memory', 'long_soak', 'more_seeds', 'long_nemesis'])
+    assert.deepEqual(
+      filesOf(name).filter((file) => /\.md$|^src\/.*\.test\.ts$/.test(file)),
+      [],
+      name,
+    )
 })
 
 it('the table in CONTRIBUTING.md is current; `npm run generate` rewrites it', () => {

@@ -3,17 +3,19 @@
  * Run `npm run generate` after a change.
  */
 import { LATEST_RELEASE } from '../previous-release.ts'
-import type { Stage, Suite } from './suite.ts'
+import { findTestFiles } from '../test-suites.ts'
+import type { Occasion, Suite } from './suite.ts'
 
-const ALWAYS: readonly Stage[] = ['change', 'release', 'nightly']
-const RELEASE_AND_NIGHTLY: readonly Stage[] = ['release', 'nightly']
+const RELEASE_AND_NIGHTLY: readonly Occasion[] = ['release', 'nightly']
 /** GitHub's runners lack what these suites need, so no workflow runs them. */
-const RELEASE_BY_HAND: readonly Stage[] = ['release']
-const NIGHTLY: readonly Stage[] = ['nightly']
+const RELEASE_BY_HAND: readonly Occasion[] = ['release']
+const NIGHTLY: readonly Occasion[] = ['nightly']
 
-const TARBALL_TESTS = "'the API suite compiles|the quick start'"
-const LATEST_UPGRADE = `'^from ${LATEST_RELEASE.name}: a (rolling upgrade|node of)'`
+const EVERY_FILE = ['']
+/** The manual, which the package and the site contain. */
+const PAGES = ['docs/', 'README.md', 'CHANGELOG.md', 'SECURITY.md']
 const UPGRADES = 'test/compatibility/upgrade'
+const UPGRADE_TESTS = ['rolling-upgrade', 'released-library', 'same-statements']
 const NEMESIS = 'node test/faults/nemesis'
 const MEMORY = 'node test/faults/memory-limit'
 const CGROUPS = 'Root, cgroups'
@@ -26,95 +28,70 @@ function shards(count: number, command: (shard: string) => string): readonly str
   return Array.from({ length: count }, (_, at) => command(`${at + 1}/${count}`))
 }
 
-const FOR_EVERY_CHANGE: readonly Suite[] = [
+/** The suites that gate.ts lists. `seeds` starts early, so that it uses the core that the next four leave idle. */
+const GATE: readonly Suite[] = [
   {
     name: 'quick',
     summary: '`npm test`',
-    stages: ALWAYS,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     parts: ['npm test'],
+    tests: findTestFiles('quick'),
+    reads: EVERY_FILE,
   },
   {
     name: 'workflows',
     summary: 'The GitHub workflows, with actionlint',
-    stages: ALWAYS,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     setup: ['bash tools/setup-conda.sh actionlint'],
     parts: ['.programs/actionlint/bin/actionlint'],
+    reads: ['.github/'],
   },
   {
-    name: 'core',
-    summary: 'The static checks and the core tests of `npm run test:long`',
-    needs: CGROUPS,
-    stages: ALWAYS,
-    load: 'alone',
-    setup: ['bash tools/setup-conda.sh redis-7.2'],
-    parts: shards(2, (shard) => `npm run test:long -- --part core --timings --shard ${shard}`),
-  },
-  {
-    name: 'tarball',
-    summary: 'The API suite and the quick start on the installed package',
-    stages: ALWAYS,
-    load: 'exclusive',
-    parts: [`node --test --test-name-pattern=${TARBALL_TESTS} test/integration/package/install.test.ts`],
-  },
-  {
-    name: 'upgrade',
-    summary: 'A rolling upgrade from the last release, and random statements compared with it',
-    needs: 'Git history',
-    stages: ALWAYS,
-    load: 'exclusive',
-    parts: [
-      `node --test --test-concurrency=1 --test-name-pattern=${LATEST_UPGRADE} ${UPGRADES}/rolling-upgrade.test.ts ${UPGRADES}/released-library.test.ts`,
-      `node --test --test-name-pattern='^random statements' ${UPGRADES}/same-statements.test.ts`,
-    ],
-  },
-  {
-    name: 'exactly_once',
-    summary: '1,000 jobs through worker, leader and slot faults',
-    stages: ALWAYS,
-    load: 'exclusive',
-    parts: ['node test/faults/queue/exactly-once.ts --jobs 1000'],
+    name: 'seeds',
+    summary: '12 fixed seeds of the whole-cluster [simulation](docs/internals/verification.md)',
+    runsFor: RELEASE_AND_NIGHTLY,
+    load: 'simulation',
+    parts: ['nice npm run sim -- --seeds 68020001..68020012'],
   },
   {
     name: 'soak',
     summary: 'Small writes between reads of every kind; the memory must level off',
-    stages: ALWAYS,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: [`${MEMORY}/soak.ts --writes 2400 --clients 3 --lookup-every 1`],
   },
   {
     name: 'call_cost',
     summary: 'The [cost of a call](bench/README.md#the-cost-of-one-call)',
-    stages: ALWAYS,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: ['node bench/call-cost/main.ts'],
   },
   {
-    name: 'seeds',
-    summary: '12 fixed seeds of the whole-cluster [simulation](docs/internals/verification.md)',
-    stages: ALWAYS,
-    load: 'simulation',
-    parts: ['nice npm run sim -- --seeds 68020001..68020012'],
+    name: 'nemesis',
+    summary: "Three power cuts of a real cluster's leader",
+    needs: 'Root',
+    runsFor: RELEASE_AND_NIGHTLY,
+    load: 'exclusive',
+    parts: [`${NEMESIS}/nemesis.ts --faults leader-cut --rounds 3 --verbose`],
   },
   {
-    name: 'nemesis',
-    summary: 'Power cuts and [random faults](test/faults/nemesis/README.md) on real nodes',
+    name: 'core',
+    summary: 'The static checks, and the tests of `npm run test:long` that [gate.ts](tools/ci/gate.ts) lists',
     needs: 'Root',
-    stages: ALWAYS,
-    load: 'alone',
-    parts: [
-      `${NEMESIS}/nemesis.ts --faults leader-cut --rounds 15 --verbose`,
-      `${NEMESIS}/nemesis.ts --minutes 0.7 --verbose`,
-      // A disk that ignores fsync must be detected. The script also exits with 1 if it crashes, so check its report.
-      `report=$(${NEMESIS}/nemesis.ts --minutes 0.05 --faults cut-all --no-sync --json || true); grep '"findings": \\[$' <<<"$report"`,
-    ],
+    runsFor: RELEASE_AND_NIGHTLY,
+    load: 'exclusive',
+    parts: ['npm run test:long -- --part core --timings'],
+    tests: findTestFiles('core'),
+    reads: EVERY_FILE,
   },
   {
     name: 'small_nodes',
     summary: 'One round of mixed sizes on three nodes of 512 MiB',
     needs: CGROUPS,
-    stages: ALWAYS,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     parts: [`${MEMORY}/drill.ts --minutes 0`],
   },
@@ -125,15 +102,30 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'long',
     summary: 'The other tests of `npm run test:long`',
     needs: CGROUPS,
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
-    parts: shards(2, (shard) => `npm run test:long -- --part rest --timings --shard ${shard}`),
+    setup: ['bash tools/setup-conda.sh redis-7.2'],
+    parts: shards(4, (shard) => `npm run test:long -- --part rest --timings --shard ${shard}`),
+    tests: findTestFiles('rest'),
+  },
+  {
+    name: 'long_nemesis',
+    summary: 'Power cuts and [random faults](test/faults/nemesis/README.md) on real nodes',
+    needs: 'Root',
+    runsFor: RELEASE_AND_NIGHTLY,
+    load: 'alone',
+    parts: [
+      `${NEMESIS}/nemesis.ts --faults leader-cut --rounds 15 --verbose`,
+      `${NEMESIS}/nemesis.ts --minutes 0.7 --verbose`,
+      // A disk that ignores fsync must be detected. The script also exits with 1 if it crashes, so check its report.
+      `report=$(${NEMESIS}/nemesis.ts --minutes 0.05 --faults cut-all --no-sync --json || true); grep '"findings": \\[$' <<<"$report"`,
+    ],
   },
   {
     name: 'redis',
     summary: 'Comparison with redis-server; Redis libraries, Sentinel and `import redis`',
     needs: 'Go 1.27, Python 3.14',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     setup: [REDIS_LIBRARIES],
     parts: [
@@ -145,7 +137,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'growth',
     summary: 'One application from `open()` to six nodes; a restart and a move with large tables',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     parts: [
       'node test/faults/growth/drill.ts',
@@ -156,7 +148,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'memory',
     summary: 'Large calls, full nodes and steady updates under memory limits',
     needs: `${CGROUPS}, 12 GB of disk`,
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     timeoutMinutes: 60,
     parts: [
@@ -178,7 +170,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'long_soak',
     summary: 'The soak with 200,000 writes, on one node and on three',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     timeoutMinutes: 60,
     parts: [`${MEMORY}/soak.ts`, `${MEMORY}/soak.ts --nodes 3`],
@@ -187,14 +179,14 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'previous_release',
     summary: "The last release's guide on the new package",
     needs: 'Git history',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     parts: ['node --test test/integration/package/previous-release.test.ts'],
   },
   {
     name: 'fault_drills',
     summary: '`drill all` from the tarball, each drill without its recovery, and `drill recovery`',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     parts: [
       'node --test test/integration/package/drills.test.ts',
@@ -202,46 +194,67 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     ],
   },
   {
-    name: 'package',
-    summary: 'Ways to install the package; Next.js, Jest, Vitest, Bun and Deno',
-    stages: RELEASE_AND_NIGHTLY,
+    name: 'upgrade',
+    summary:
+      'A rolling upgrade from the last release, the libraries of earlier releases, and random statements compared with the last',
+    needs: 'Git history',
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
-    parts: [`node --test --test-skip-pattern=${TARBALL_TESTS} test/integration/package/install.test.ts`],
+    parts: UPGRADE_TESTS.map((name) => `node --test ${UPGRADES}/${name}.test.ts`),
+  },
+  {
+    name: 'exactly_once',
+    summary: '1,000 jobs through worker, leader and slot faults',
+    runsFor: RELEASE_AND_NIGHTLY,
+    load: 'exclusive',
+    parts: ['node test/faults/queue/exactly-once.ts --jobs 1000'],
+  },
+  {
+    name: 'package',
+    summary:
+      'The API suite and the quick start on the installed package; other ways to install it; Next.js, Jest, Vitest, Bun and Deno',
+    runsFor: RELEASE_AND_NIGHTLY,
+    load: 'exclusive',
+    parts: ['node --test test/integration/package/install.test.ts'],
+    reads: [...PAGES, 'deploy/', 'examples/'],
   },
   {
     name: 'example',
     summary: 'The example application in Chromium',
     needs: 'Hugging Face',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: ["node --test --conditions=holdfast-source --test-concurrency=1 'test/integration/rag/*.test.ts'"],
+    reads: ['examples/'],
   },
   {
     name: 'adapters',
     summary: "Better Auth's and LangGraph's own suites; imported applications; Valibot",
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: [PGVECTOR, 'npm ci --prefix test/compatibility/adapters --loglevel=error'],
     parts: ['npm test --prefix test/compatibility/adapters'],
+    tests: ['test/compatibility/adapters/*.spec.mjs'],
   },
   {
     name: 'platforms',
     summary: 'Slim images and musl; the search kernels with sanitizers and on other CPUs',
     needs: 'Debian 12 on x64, pip, user namespaces',
-    stages: RELEASE_BY_HAND,
+    runsFor: RELEASE_BY_HAND,
     load: 'exclusive',
     setup: ['bash test/faults/platforms/setup.sh'],
     parts: [
       'bash test/faults/platforms/kernels.sh',
       ...['slim', 'musl'].map((name) => `bash test/faults/platforms/run.sh ${name}`),
     ],
+    tests: ['test/faults/platforms/*.test.ts'],
   },
   {
     name: 'native',
     summary: 'The libraries in `native/` have the bytes of a new build',
     needs: 'Debian 12 on x64',
     container: 'debian:12',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: ['bash tools/setup-debian.sh platforms'],
     parts: ['bash tools/build-native.sh --check'],
@@ -249,50 +262,51 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'failover',
     summary: 'Failover with each client, HAProxy and the deployment files',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'shared',
     setup: ['bash tools/setup-conda.sh helm'],
     parts: ["node --test --test-concurrency=1 'test/faults/failover/*.test.ts'"],
+    reads: ['deploy/', 'examples/'],
   },
   {
     name: 'operations',
     summary: "The manual's operating procedures",
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'shared',
     parts: ["node --test --test-concurrency=2 'test/integration/operations/*.test.ts'"],
   },
   {
     name: 'old_releases',
-    summary: 'Starts on the data of older releases; rollbacks to the last release, and its clients',
+    summary: 'Starts on the data of older releases; rollbacks to the last release',
     needs: 'Git history',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'shared',
-    setup: [`node tools/previous-release.ts 0.1.0 0.4.0 0.5.0 0.8.0 0.10.0 ${LATEST_RELEASE.name}`],
+    setup: [`node tools/previous-release.ts 0.1.0 0.4.0 0.5.0 0.8.0 0.10.0 0.11.0 ${LATEST_RELEASE.name}`],
     parts: shards(
       2,
-      (shard) =>
-        `node --test --test-shard=${shard} --test-skip-pattern=${LATEST_UPGRADE} '${UPGRADES}/*.test.ts'`,
+      (shard) => `node --test --test-shard=${shard} '${UPGRADES}/!(${UPGRADE_TESTS.join('|')}).test.ts'`,
     ),
   },
   {
     name: 'dashboard',
     summary: 'The dashboard and the data browser in Chromium',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'shared',
     parts: ["node --test 'test/integration/dashboard/*.test.ts'"],
   },
   {
     name: 'site',
     summary: "The manual's site: its links, search and phone layout",
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'shared',
     parts: ["npm run site; node --test 'test/integration/site/*.test.ts'"],
+    reads: [...PAGES, 'site/'],
   },
   {
     name: 'milvus',
     summary: "pymilvus and earlier versions of Milvus' Node.js SDK",
     needs: 'Python 3.14',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'shared',
     setup: ['bash test/compatibility/milvus-clients/setup.sh'],
     parts: ["node --test 'test/compatibility/milvus-clients/*.test.ts'"],
@@ -300,7 +314,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'postgres',
     summary: 'Import from PostgreSQL, export and import again',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'shared',
     setup: [PGVECTOR],
     parts: ["node --test 'test/compatibility/postgres/*.test.ts'"],
@@ -309,7 +323,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'retrieval',
     summary: 'BM25 against bm25s; tokens against Jieba and Snowball; LangChain and LlamaIndex',
     needs: 'Python 3.14',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: ['bash test/compatibility/retrieval/setup.sh'],
     parts: ["node --test --test-concurrency=2 'test/compatibility/retrieval/*.test.ts'"],
@@ -319,7 +333,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     summary: 'S3, Azure and Google stores; a point-in-time restore through kills and an outage',
     needs: 'Root, Debian 12',
     container: 'debian:12',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: [
       `${WITH_OBJECT_STORES}; node --test 'test/compatibility/object-stores/*.test.ts'; node test/compatibility/object-stores/point-in-time.ts`,
@@ -329,7 +343,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'drills',
     summary: 'Restarts, wipes, scaling, transactions, migrations and queues under faults',
     needs: 'Root',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: [
       'node src/cli/main.js drill recovery rolling-restart replacement --data=30MB --writes=50 --max-pause=10m',
@@ -347,7 +361,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'bullmq',
     summary: 'BullMQ through a failover and under overload',
     needs: 'Go 1.27, Python 3.14',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     setup: [REDIS_LIBRARIES],
     parts: [
@@ -358,7 +372,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'kills',
     summary: 'Kills with slow syncs and with ioredis; SIGTERM and SIGSTOP',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'exclusive',
     parts: [
       `${NEMESIS}/nemesis.ts --faults leader-kill --rounds 3 --sync-delay 200`,
@@ -371,14 +385,14 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     name: 'mutants',
     summary:
       'The [mutants](docs/internals/verification.md#mutation-testing) with a directed test or a component simulation',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'simulation',
     parts: shards(6, (shard) => `nice npm run sim:mutants -- --quick --jobs 1 --shard ${shard}`),
   },
   {
     name: 'more_seeds',
     summary: '45 more fixed seeds of the whole-cluster simulation',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'simulation',
     parts: ['72010201..72010215', '72010216..72010230', '72010231..72010245'].map(
       (seeds) => `nice npm run sim -- --seeds ${seeds}`,
@@ -387,7 +401,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
   {
     name: 'availability',
     summary: 'Simulated partial failures, with a bound on each wait',
-    stages: RELEASE_AND_NIGHTLY,
+    runsFor: RELEASE_AND_NIGHTLY,
     load: 'simulation',
     parts: ['nice node sim/availability/main.ts'],
   },
@@ -396,10 +410,12 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     summary:
       "The image, the Helm chart and the manual's commands [under a kubelet](test/faults/kubernetes/run.sh)",
     needs: 'Root, Debian 12 on x64, cgroup v1, Git history',
-    stages: RELEASE_BY_HAND,
+    runsFor: RELEASE_BY_HAND,
     load: 'alone',
     timeoutMinutes: 120,
     parts: ['bash test/faults/kubernetes/run.sh'],
+    tests: ['test/faults/kubernetes/*.test.ts'],
+    reads: ['deploy/'],
   },
 ]
 
@@ -407,7 +423,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
   {
     name: 'random_seeds',
     summary: 'Newly drawn seeds: an hour of whole clusters, and 30 s of each component simulation',
-    stages: NIGHTLY,
+    runsFor: NIGHTLY,
     load: 'alone',
     parts: [
       ...['', ' --collections', ' --library', ' --upgrades'].map(
@@ -420,7 +436,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
   {
     name: 'slow_mutants',
     summary: 'The mutants that only whole clusters kill',
-    stages: NIGHTLY,
+    runsFor: NIGHTLY,
     load: 'alone',
     // The search for one mutant may take 20 minutes.
     timeoutMinutes: 90,
@@ -429,7 +445,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
   {
     name: 'bit_flips',
     summary: 'Corruption at random positions in the files of running and stopped nodes',
-    stages: NIGHTLY,
+    runsFor: NIGHTLY,
     load: 'alone',
     parts: ['', ' --stopped'].map((flag) => `${NEMESIS}/bit-flips.ts --flips 50 --seed $SRANDOM${flag}`),
   },
@@ -437,7 +453,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
     name: 'full_disks',
     summary: 'Keys, vectors and documents that fill the disks of one node and of three',
     needs: 'Root',
-    stages: NIGHTLY,
+    runsFor: NIGHTLY,
     load: 'alone',
     parts: ['keys', 'vectors', 'documents'].map(
       (data) => `node test/faults/full-disk/matrix.ts --mib 512 --data ${data}`,
@@ -446,7 +462,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
   {
     name: 'real_data',
     summary: 'Recall on Fashion-MNIST',
-    stages: NIGHTLY,
+    runsFor: NIGHTLY,
     load: 'alone',
     parts: ["node --test 'test/integration/real-data/*.test.ts'"],
   },
@@ -454,7 +470,7 @@ const ONLY_NIGHTLY: readonly Suite[] = [
     name: 'compiled_sdks',
     summary: "Milvus' Go and Java SDKs",
     needs: 'Go 1.27, JDK 25, Maven 3.10',
-    stages: NIGHTLY,
+    runsFor: NIGHTLY,
     load: 'shared',
     setup: ['bash test/compatibility/milvus-clients/compiled/setup.sh'],
     parts: ["node --test 'test/compatibility/milvus-clients/compiled/*.test.ts'"],
@@ -463,11 +479,11 @@ const ONLY_NIGHTLY: readonly Suite[] = [
     name: 'vectordb_bench',
     summary: 'VectorDBBench on generated vectors',
     needs: 'Python 3.14',
-    stages: NIGHTLY,
+    runsFor: NIGHTLY,
     load: 'alone',
     setup: ['bash tools/setup-python.sh vectordb-bench'],
     parts: ["node --test 'test/compatibility/vectordb-bench/*.test.ts'"],
   },
 ]
 
-export const SUITES: readonly Suite[] = [...FOR_EVERY_CHANGE, ...BEFORE_A_RELEASE, ...ONLY_NIGHTLY]
+export const SUITES: readonly Suite[] = [...GATE, ...BEFORE_A_RELEASE, ...ONLY_NIGHTLY]

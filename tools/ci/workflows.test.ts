@@ -11,7 +11,7 @@ import { SUITES } from './suites.ts'
 type Job = {
   readonly needs?: string | readonly string[]
   readonly permissions?: Readonly<Record<string, string>>
-  readonly with?: { readonly stage: string }
+  readonly with?: { readonly selection: string }
 }
 
 function jobsOf(workflow: string): Readonly<Record<string, Job>> {
@@ -20,13 +20,13 @@ function jobsOf(workflow: string): Readonly<Record<string, Job>> {
 
 for (const workflow of ['nightly.yml', 'release.yml'])
   it(`${workflow} runs every suite of a release, except those that need a special host`, () => {
-    const stage = jobsOf(workflow)['suites']?.with?.stage ?? assert.fail('no job runs the suites')
-    const command = [path.join(import.meta.dirname, 'main.ts'), '--list', stage]
+    const selection = jobsOf(workflow)['suites']?.with?.selection ?? assert.fail('no job runs the suites')
+    const command = [path.join(import.meta.dirname, 'main.ts'), '--list', selection]
     const matrix: { suite: string }[] = JSON.parse(
       execFileSync(process.execPath, command, { encoding: 'utf8' }),
     )
     const omitted = SUITES.filter(
-      ({ name, stages }) => stages.includes('release') && !matrix.some(({ suite }) => suite === name),
+      ({ name, runsFor }) => runsFor.includes('release') && !matrix.some(({ suite }) => suite === name),
     )
     assert.deepEqual(
       omitted.map(({ name }) => name),

@@ -1,0 +1,58 @@
+/**
+ * The gate: everything that `.ci/run` checks for every change. All other tests run before a release.
+ *
+ * The gate is a list, so that it cannot grow unnoticed. It holds the checks that have found faults. Each entry has the seconds that
+ * it took in a run of the whole gate on two cores, and gate.test.ts fails if their sum exceeds the budget. To add an entry, take its
+ * time from the output of `.ci/run`. If it does not fit, remove one that has found less.
+ */
+
+/** Two or three entries run at a time, so the gate takes about half of this sum on the host that measured it. */
+export const GATE_BUDGET_SECONDS = 1_800
+
+/**
+ * The jobs of the suite `core`: static checks by name, and test files by path. A glob selects only unit tests, which then share
+ * one process. A process test or a sweep must be listed by its own path.
+ */
+export const CORE_JOBS: Readonly<Record<string, number>> = {
+  format: 14,
+  lint: 64,
+  'browser types': 2,
+  layers: 42,
+  tidy: 31,
+  'dead code': 25,
+  // The tools, and whether the generated pages are current.
+  '{tools,bench}/**/*.test.ts': 80,
+  // A mutant whose source text has changed would otherwise fail hours into a release.
+  'sim/mutants/*.test.ts': 3,
+
+  // Random calls, compared with a model.
+  'test/integration/tables/integrity-model.test.ts': 31,
+  'test/integration/tables/relation-model.test.ts': 10,
+  'test/integration/tables/row-model.test.ts': 26,
+  'test/integration/tables/sharded-model.test.ts': 20,
+
+  // Full disks.
+  'sim/seeds/full-disk-seed.test.ts': 25,
+  'test/integration/storage/disk-faults.test.ts': 4,
+  'test/integration/storage/full-disk.test.ts': 104,
+  'test/integration/storage/start-retries.test.ts': 2,
+  'test/integration/storage/storage-recovery.test.ts': 39,
+
+  // The library as its users see it.
+  'sim/regressions/library/*.test.ts': 250,
+  'test/integration/library/library-api.test.ts': 83,
+  'test/integration/library/library-direct.test.ts': 10,
+  'test/integration/manual/library-manual.test.ts': 67,
+}
+
+/** The suites of suites.ts, by name. */
+export const GATE_SUITES: Readonly<Record<string, number>> = {
+  quick: 84,
+  workflows: 2,
+  seeds: 480,
+  soak: 60,
+  call_cost: 90,
+  nemesis: 40,
+  core: Object.values(CORE_JOBS).reduce((sum, seconds) => sum + seconds, 0),
+  small_nodes: 100,
+}
