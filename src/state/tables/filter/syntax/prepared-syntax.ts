@@ -17,7 +17,7 @@ const TEXT_CHARS_MAX = 1_024
 /** Larger values are parsed with their filter, because the parser enforces the limits on their total size. */
 const VALUES_SIZE_MAX = 4_096
 
-type Prepared = {
+export type Prepared = {
   readonly syntax: Syntax
   /** The name of the template behind each node, in the order of the text. */
   readonly uses: ReadonlyMap<Syntax, string>
@@ -40,6 +40,11 @@ export function preparedSyntax(text: string, templates: ReadonlyMap<string, Temp
     filters.set(text, { syntax, uses })
   }
   return syntax
+}
+
+/** The cached tree of a filter that has been parsed with templates, and calls no internal function. No template is folded in it. */
+export function cachedSyntax(text: string): Prepared | undefined {
+  return writtenFilters.get(text)
 }
 
 /** False if the parser folded a template into another constant, as in `{low} + 1` or `[{a}, {b}]`. */
