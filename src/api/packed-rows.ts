@@ -4,7 +4,8 @@
  */
 
 import assert from 'node:assert/strict'
-import type { Rows } from '../state/tables/column.ts'
+import type { Column, Rows } from '../state/tables/column.ts'
+import { pickMembers } from '../state/tables/json-object.ts'
 import type { OutputFields } from '../state/tables/request/output-fields.ts'
 import { decodeRows, EncodedRows, encodeRows, rowsBytes } from '../state/tables/rows-codec.ts'
 import type { DataType, Schema } from '../state/tables/schema.ts'
@@ -12,7 +13,8 @@ import { blockBytes, type RowBlock, toRows } from '../state/tables/values/row-bl
 import { objectsFromRows } from '../state/tables/values/stored-values.ts'
 import type { Row } from './api.ts'
 
-/** A smaller result costs less as objects than with a description of its fields. */
+/** A result below both limits costs less as objects than with a description of its fields. */
+const PACKED_ROWS_MIN = 8
 const PACKED_BYTES_MIN = 2_048
 
 type PackedField = readonly [
@@ -29,49 +31,51 @@ export type PackedRows = {
 }
 export type ResultRows = Row[] | PackedRows
 
-/** `true` lets the node pack a large result. An export passes `'always'`, because objects lose the text of JSON values. */
+/** `true` lets the node pack a page of rows, or a large row. An export passes `'always'`, because objects lose the text of JSON values. */
 export type MayPack = boolean | 'always' | undefined
 
-/** As `packRows`. Cells become objects without passing through columns. */
+/** As `packRows`. A few cells become objects without passing through columns. */
 export function packBlock(
   schema: Schema,
   block: RowBlock,
   output: OutputFields,
   mayPack: MayPack,
 ): ResultRows {
-  const isPlain = !mayPack || (mayPack === true && blockBytes(block) < PACKED_BYTES_MIN / 2)
-  return isPlain ? objectsFromRows(block, output) : packRows(toRows(schema, block), output, mayPack)
+  return isPacked(block, blockBytes, mayPack)
+    ? pack(toRows(schema, block), output)
+    : objectsFromRows(block, output)
 }
 
 export function packRows(rows: Rows, output: OutputFields, mayPack: MayPack): ResultRows {
-  const { fields, dynamicKeys, time } = output
-  // The dynamic field may be much larger than the selected keys.
-  const picksKeys = dynamicKeys !== null && fields.some(({ isDynamic }) => isDynamic)
-  const isWanted = mayPack === 'always' || (mayPack === true && rowsBytes(rows) >= PACKED_BYTES_MIN)
-  if (!isWanted || picksKeys) return objectsFromRows(rows, output)
-  assert(
-    fields.every(({ id }) => rows.columns.has(id)),
-    'the rows lack an output field',
-  )
-  return {
-    fields: fields.map(({ id, name, type, elementType, isDynamic }) => [
-      id,
-      name,
-      type,
-      elementType,
-      isDynamic,
-    ]),
-    zone: time?.zone,
-    bytes: rows instanceof EncodedRows ? rows.bytes : encodeOutput(rows, output),
-  }
+  return isPacked(rows, rowsBytes, mayPack) ? pack(rows, output) : objectsFromRows(rows, output)
 }
 
-/** Omits the columns that only served to order the rows. */
-function encodeOutput({ count, columns }: Rows, { fields }: OutputFields): Uint8Array {
-  return encodeRows({
-    count,
-    columns: new Map([...columns].filter(([id]) => fields.some((field) => field.id === id))),
-  })
+function isPacked<Given extends Rows | RowBlock>(
+  rows: Given,
+  bytesOf: (rows: Given) => number,
+  mayPack: MayPack,
+): boolean {
+  if (mayPack !== true) return mayPack === 'always'
+  return rows.count >= PACKED_ROWS_MIN || bytesOf(rows) >= PACKED_BYTES_MIN
+}
+
+function pack(rows: Rows, { fields, dynamicKeys, time }: OutputFields): PackedRows {
+  // This omits the columns that only served to order the rows.
+  const columns = new Map<number, Column>()
+  const described: PackedField[] = []
+  let encoded = rows instanceof EncodedRows ? rows.bytes : null
+  for (const { id, name, type, elementType, isDynamic } of fields) {
+    let column = rows.columns.get(id) ?? assert.fail('the rows lack an output field')
+    // The dynamic field may be much larger than the selected keys.
+    if (isDynamic && dynamicKeys !== null) {
+      assert(column.kind === 'texts', 'the dynamic field is JSON')
+      column = pickMembers(column, dynamicKeys)
+      encoded = null
+    }
+    columns.set(id, column)
+    described.push([id, name, type, elementType, isDynamic])
+  }
+  return { fields: described, zone: time?.zone, bytes: encoded ?? encodeRows({ count: rows.count, columns }) }
 }
 
 export function unpackRows(rows: ResultRows): Row[] {

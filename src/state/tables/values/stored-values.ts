@@ -5,7 +5,7 @@ import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../column.ts'
 import { pickMembers } from '../json-object.ts'
 import { DataType, type Field } from '../schema.ts'
-import { toColumn, type Values } from './cells.ts'
+import { cellsIn, toColumn, type Values } from './cells.ts'
 import { narrow, parseStoredJson } from './exact-json.ts'
 import { type RowBlock, slotOfField } from './row-block.ts'
 import { formatTimestamp } from './timestamps.ts'
@@ -59,8 +59,8 @@ export function storedValues(
   given: Values,
   zone?: string,
 ): unknown[] {
+  if (PLAIN_TYPES.has(field.type)) return Array.isArray(given) ? given : cellsIn(field, given)
   if (Array.isArray(given)) {
-    if (PLAIN_TYPES.has(field.type)) return given
     if (field.type === DataType.json) return given.map((cell) => parseStoredJson((cell ?? '') as string))
     if (field.type === DataType.timestamptz)
       return given.map((cell) =>
