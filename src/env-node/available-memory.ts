@@ -117,11 +117,11 @@ function thisHost(): MemoryHost {
   }
 }
 
-function readOrEmpty(path: string): string {
+export function readOrEmpty(path: string): string {
   try {
     return readFileSync(path, 'utf8')
   } catch (error) {
     if (isOutOfDescriptors(error)) throw error
-    return '' // This level of the hierarchy is not mounted, or has no memory controller.
+    return '' // This level of the hierarchy is not mounted, or lacks the controller.
   }
 }

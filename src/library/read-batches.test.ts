@@ -5,7 +5,7 @@ import { HoldfastError } from '../api/holdfast-error.ts'
 import { ReadBatches } from './read-batches.ts'
 
 /** Its timers fire only when the test runs them. */
-function setUp() {
+function setUp(readsDirectly = false) {
   const sent: (PromiseWithResolvers<unknown> & { operation: string })[] = []
   const timers: (() => void)[] = []
   const clock = {
@@ -20,7 +20,7 @@ function setUp() {
     return reply.promise
   }
   const transport = { env: { clock }, call } as never
-  const batches = new ReadBatches(transport)
+  const batches = new ReadBatches(transport, () => ({ accepts: () => readsDirectly, batchReads: 8 }))
   const countTwice = () => Promise.all([batches.call('count', 'a', {}), batches.call('count', 'b', {})])
   return { batches, timers, sent, countTwice }
 }
@@ -64,4 +64,24 @@ test('the reads of a batch that is too large for the free memory are sent alone'
   await nextTurn()
   for (const [at, { resolve }] of sent.entries()) resolve(at)
   assert.deepEqual(await counts, [0, 1])
+})
+
+test('direct reads leave in small batches before their tick ends, and others in full ones', () => {
+  for (const readsDirectly of [true, false]) {
+    const { batches, sent } = setUp(readsDirectly)
+    for (let read = 0; read < 32; read++) void batches.call('count', 'a', {})
+    assert.equal(sent.length, readsDirectly ? 4 : 1)
+  }
+})
+
+test('an aggregate joins a batch only to go straight to the views', async () => {
+  for (const readsDirectly of [true, false]) {
+    const { batches, sent } = setUp(readsDirectly)
+    for (const table of ['a', 'b']) void batches.call('aggregate', table, {})
+    await nextTurn()
+    assert.deepEqual(
+      sent.map(({ operation }) => operation),
+      readsDirectly ? ['readBatch'] : ['aggregate', 'aggregate'],
+    )
+  }
 })
