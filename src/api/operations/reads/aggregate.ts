@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { type Call } from '../../../server/tables/service/call.ts'
 import { askAll, choiceOf, requireLoaded } from '../../../server/tables/service/read-rows.ts'
+import type { ViewReply, ViewRequest } from '../../../server/views/view-messages.ts'
 import type { Collection } from '../../../state/tables/catalog/collections.ts'
 import { checkTimeZone, timeZoneOf } from '../../../state/tables/request/property-values.ts'
 import { type Filter, withTimeZone } from '../../../state/tables/request/read-plans.ts'
@@ -71,12 +72,26 @@ export async function aggregate(
   collection: Collection,
   options: AggregateQuery,
 ): Promise<AggregateResult> {
+  const { request, merge } = planAggregateOnViews(collection, options)
+  return merge(await askAll(call, collection, request, true))
+}
+
+/** The request for the view of each shard, and the function that builds the result from their replies. */
+export function planAggregateOnViews(
+  collection: Collection,
+  options: AggregateQuery,
+): {
+  readonly request: Extract<ViewRequest, { readonly kind: 'aggregate' }>
+  readonly merge: (replies: readonly ViewReply[]) => AggregateResult
+} {
   const { filter, aggregation, resultOf } = prepareAggregate(collection, options)
-  const choice = choiceOf(collection, filter, [])
-  const replies = await askAll(call, collection, { kind: 'aggregate', choice, ...aggregation }, true)
-  return resultOf(
-    replies.flatMap((reply) => (reply.kind === 'aggregates' ? reply.groups : assert.fail(reply.kind))),
-  )
+  return {
+    request: { kind: 'aggregate', choice: choiceOf(collection, filter, []), ...aggregation },
+    merge: (replies) =>
+      resultOf(
+        replies.flatMap((reply) => (reply.kind === 'aggregates' ? reply.groups : assert.fail(reply.kind))),
+      ),
+  }
 }
 
 export function prepareAggregate(collection: Collection, options: AggregateQuery): Prepared {
