@@ -133,8 +133,8 @@ export interface AtomicOperation {
     options?: LimitOptions,
   ): this
   /**
-   * Deletes the rows that match a condition. It sees the rows as they were before the commit, so it never deletes a row that the
-   * commit writes. Its `onDelete` actions also run first, so it may not follow an update or upsert of a table that they change.
+   * Deletes the rows that match a condition. It sees the commit's earlier changes, so to replace rows, call it before
+   * you write the new ones.
    *
    * @example
    * await db.atomic().deleteManyRows(books, { where: { year: 2010 } }).delete('year:2010').commit()

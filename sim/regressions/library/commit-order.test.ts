@@ -15,8 +15,9 @@ test('the filter of a commit sees the rows of all earlier commits, also after a 
     const db = await connect()
     const rows = await db.tables.create('rows', ROWS)
     const write = (version: number) => {
-      const commit = db.atomic().upsertRows(rows, [{ id: version, vector: [1, 1], version }])
+      const commit = db.atomic()
       if (version % 3 > 0) commit.deleteManyRows(rows, { filter: 'version >= 0' })
+      commit.upsertRows(rows, [{ id: version, vector: [1, 1], version }])
       return commit.command('APPEND', 'versions', version).commit()
     }
     await write(0)

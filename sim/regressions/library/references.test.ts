@@ -263,28 +263,23 @@ scenario('each tenant of sharded tables has its own parents', async ({ db }) => 
   assert.deepEqual(await valuesIn(db.tables.get('comments'), 'tenant'), ['b'])
 })
 
-scenario(
-  'a delete by filter does not cascade to children that its commit has moved',
-  async ({ db, blog }) => {
-    const { posts, comments } = await blog('cascade')
-    const first = { where: { id: { lt: 2 } } }
-    for (const moved of [
-      db.atomic().updateRows(comments, [10], { postId: 2 }),
-      db.atomic().upsertRows(comments, [{ id: 10, postId: 2 }]),
-    ])
-      await assert.rejects(moved.deleteManyRows(posts, first).commit(), {
-        code: 'parameterInvalid',
-        message: /would run before the earlier change of 'comments'/,
-      })
-    assert.deepEqual(await valuesIn(comments, 'postId'), [1, 2])
+scenario('a delete by filter and its cascade see the earlier changes of their commit', async ({ db, blog }) => {
+  const { posts, comments } = await blog('cascade')
+  const unliked = { where: { likes: null } }
+  await db
+    .atomic()
+    .upsertRows(posts, [{ id: 1, likes: 1 }])
+    .deleteManyRows(posts, unliked)
+    .commit()
+  assert.deepEqual([await valuesIn(posts), await valuesIn(comments)], [[1], [10]])
 
-    await db
-      .atomic()
-      .updateRows(posts, [2], { likes: 1 })
-      .insertRows(comments, [{ id: 21, postId: 2 }])
-      .deleteManyRows(posts, first)
-      .updateRows(comments, [20], { postId: null })
-      .commit()
-    assert.deepEqual(await valuesIn(comments, 'postId'), [null, 2])
-  },
-)
+  await db
+    .atomic()
+    .insertRows(posts, [{ id: 3 }, { id: 4, likes: 4 }])
+    .insertRows(comments, [{ id: 11, postId: 1 }])
+    .updateRows(comments, [10], { postId: 4 })
+    .deleteManyRows(posts, { where: { or: [{ likes: 1 }, { likes: null }] } })
+    .insertRows(posts, [{ id: 5 }])
+    .commit()
+  assert.deepEqual([await valuesIn(posts), await valuesIn(comments, 'postId')], [[4, 5], [4]])
+})

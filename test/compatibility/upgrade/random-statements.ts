@@ -131,6 +131,7 @@ export class StatementGenerator {
     const callers = scopes.map((own) =>
       this.#some(length > 1 ? 1 : 2, lengthMax, () => this.#draw(random.pick(own), random.pick(methods))),
     )
+    if (run === 'commit') for (const statements of callers) statements.sort(deletesByConditionFirst)
     if (run !== 'commit' && run !== 'calls' && random.chance(0.7))
       for (const [caller, own] of scopes.entries())
         callers[caller]?.push(...own.map((scope) => this.#readBack(scope)))
@@ -197,7 +198,7 @@ export class StatementGenerator {
       this.#statement(table, 'update', [from(20), { n: increment(1) }, options]),
       this.#statement(table, 'delete', [from(5), options]),
     ]
-    // A commit runs its deletes by filter first, so the delete gets a commit of its own.
+    // Release 0.12 runs the deletes by filter of a commit first, so the delete gets a commit of its own.
     const callers = form === 'atomic commit' ? [statements.slice(0, 2), statements.slice(2)] : [statements]
     return { form, writesKey: false, callers }
   }
@@ -418,6 +419,12 @@ export class StatementGenerator {
   #some<Item>(min: number, max: number, draw: (position: number) => Item): Item[] {
     return Array.from({ length: this.#random.between(min, max) }, (_, position) => draw(position))
   }
+}
+
+/** Release 0.12 runs a commit's deletes by filter before its other changes, so only this order gives equal results. */
+function deletesByConditionFirst(left: Statement, right: Statement): number {
+  const rankOf = ({ method, args }: Statement): number => Number(method !== 'delete' || Array.isArray(args[0]))
+  return rankOf(left) - rankOf(right)
 }
 
 function isOptional(table: Table, field: string): boolean {

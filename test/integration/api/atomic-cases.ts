@@ -20,8 +20,8 @@ export const ATOMIC_CASES: Cases = {
     const job = db.keys.command('BLPOP', '{atomic}:jobs', 60)
     const result = await db
       .atomic()
-      .upsertRows(chunks, [{ ...chunk(2), added }, chunk(5)])
       .deleteManyRows(chunks, { filter: 'doc == {doc}', values: { doc: 7 } })
+      .upsertRows(chunks, [{ ...chunk(2), added }, chunk(5)])
       .deleteRows('atomic_replace', [4])
       .upsertRows(chunks, [])
       .deleteRows(chunks, [])

@@ -161,7 +161,7 @@ class Model {
       const table = random.pick(TABLES)
       const variants = random.chance(0.55) ? statements.put(table) : [statements.change(table)]
       const whole = variants.at(-1) as Call
-      if (accepts?.(whole, calls.length) === false) continue
+      if (accepts?.(whole) === false) continue
       if (isDuplicate(whole)) return [...calls, variants.find(isDuplicate) as Call]
       calls.push(whole)
       left -= 1
@@ -196,6 +196,8 @@ class Model {
     else if (!expected.includes(actual))
       assert.deepEqual(actual, first, `${JSON.stringify([actual, first])}: ${context}`)
     this.#count(`${name} ${typeof actual === 'string' ? actual : 'accepted'}`)
+    if (name === 'commit' && actual === null && calls.slice(1).some(({ method }) => method === 'deleteMany'))
+      this.#count('commit with a late delete by filter')
   }
 
   /** Sends one commit, or several atomic commits at once, which the node may apply as a group. */
@@ -457,6 +459,7 @@ async function runSeed(t: TestContext, seed: number): Promise<void> {
   )
   for (const outcome of ['accepted', 'action', 'uniqueViolation', 'foreignKeyViolation'])
     assert((model.outcomes.get(outcome) ?? 0) > STEPS / 50, `too few commits had the outcome ${outcome}`)
+  assert(model.outcomes.has('commit with a late delete by filter'))
   for (const name of [...FAST_WRITERS, 'import', 'migration'])
     assert(model.outcomes.has(`${name} accepted`), `the writer ${name} wrote nothing`)
 }

@@ -21,8 +21,8 @@ export type Clients = {
 
 export type Writer = {
   readonly callsMax: number
-  /** Whether the writer can send this call at this position of its commit. By default, it can send every write. */
-  readonly accepts?: (call: Call, position: number) => boolean
+  /** Whether the writer can send this call. By default, it can send every write. */
+  readonly accepts?: (call: Call) => boolean
   readonly hasReads?: boolean
   /** Resolves with the results of the calls, or with null if the writer does not report them. */
   readonly send: (calls: readonly Call[], tenant: string) => Promise<Outcome | null>
@@ -43,12 +43,7 @@ export function writersOf(clients: Clients) {
     name: { callsMax: 1, send: (calls) => runAll(calls, (table) => db.tables.get(table)) },
     transaction: inTransaction(handleOf),
     transactionByName: inTransaction((table) => table),
-    commit: {
-      callsMax: 3,
-      // An atomic commit runs a delete by condition before its other changes.
-      accepts: ({ method }, position) => method !== 'deleteMany' || position === 0,
-      send: (calls) => commit(clients, calls),
-    },
+    commit: { callsMax: 4, send: (calls) => commit(clients, calls) },
     milvus: { callsMax: 1, accepts: forMilvus, send: ([call]) => sendWithSdk(clients, call as Call) },
     rest: { callsMax: 1, accepts: forMilvus, send: ([call]) => sendWithRest(clients, call as Call) },
     import: {

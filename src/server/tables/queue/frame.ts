@@ -48,7 +48,7 @@ export type FrameShard = {
   readonly receipts: readonly RequestTag[]
 }
 
-/** `positions` has the position in the request of each statement, if they run in another order or some are left out. */
+/** `positions` has the position in the request of each statement, if some are left out. */
 export type FrameMember = Member & { readonly positions?: readonly number[] }
 
 /** A key command of the member at position `member`. */

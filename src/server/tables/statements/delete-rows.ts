@@ -59,7 +59,6 @@ export function deleteRows(
       shards: route.shards,
       shardValues: route.shardValues,
       content,
-      deletesByFilter: named === null,
       mustRunAlone,
       operationIn(attempt) {
         // The frame will be returned unexecuted, and the table may be released, so select no row.

@@ -43,8 +43,6 @@ export type RowPlan = Route & {
   readonly sharedFirstKey?: (() => Promise<number>) | undefined
   /** Set with `sharedFirstKey`. The shards that get a row if the keys begin at `firstKey`. It is never empty. */
   readonly shardsFrom?: (firstKey: number) => readonly number[]
-  /** Set for a delete by filter, which runs first in an atomic commit. */
-  readonly deletesByFilter?: boolean
   /** Set if the write cannot run in a frame now. Its handle then sends it again alone. */
   readonly mustRunAlone?: boolean
 
