@@ -10,10 +10,11 @@
 import { Buffer } from 'node:buffer'
 import type { Column, Rows } from '../state/tables/column.ts'
 import { RequestError } from '../state/tables/request/request-error.ts'
-import { DYNAMIC_FIELD_NAME, type Field, fieldNamed, isVector, type Schema } from '../state/tables/schema.ts'
+import { acceptsNull, DYNAMIC_FIELD_NAME, type Field, fieldNamed, isVector, type Schema } from '../state/tables/schema.ts'
 import {
   assembleRows,
   invalidField,
+  nullInUpdate,
   type WriteRules,
   withNullRows,
 } from '../state/tables/values/assemble-rows.ts'
@@ -33,7 +34,7 @@ export function decodeRows(schema: Schema, request: WriteRequest, rules: WriteRu
   const given = messagesByField(schema, request.fields_data)
   const reserved = rules.allowsHiddenValues === true ? { ...schema, fields: [] } : schema
   return assembleRows(schema, given, count, rules, (field, message) =>
-    decodeColumn(reserved, field, withEmptyAsNull(field, message), count, rules.timeZone),
+    decodeColumn(reserved, field, withEmptyAsNull(field, message), count, rules),
   )
 }
 
@@ -75,7 +76,7 @@ function decodeColumn(
   field: Field,
   message: FieldDataMessage,
   count: number,
-  timeZone: string | undefined,
+  { timeZone, isPartial }: WriteRules,
 ): Column | null {
   const valid = validDataOf(field, message)
   const values = decodeValues({ ...makeSource(schema, field, valid), timeZone }, message)
@@ -90,7 +91,10 @@ function decodeColumn(
         ? `takes vectors of dim ${field.dimension}; received ${values.length} vectors for ${validCount} rows`
         : `has ${values.length} values for ${validCount} rows`,
     )
-  return validCount === count ? values : withNullRows(field, values, valid)
+  if (validCount === count) return values
+  // Milvus documents that the default of a nullable field replaces every null, so only a required field refuses one.
+  if (isPartial && !acceptsNull(field) && field.defaultValue !== null) throw nullInUpdate(field, valid.indexOf(0))
+  return withNullRows(field, values, valid)
 }
 
 export function decodeValues(source: ValueSource, message: FieldDataMessage): Column {

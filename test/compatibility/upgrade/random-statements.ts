@@ -5,7 +5,7 @@
 import { IMPOSSIBLE_IDS } from '../../../sim/library/row-rounds.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import { type Id, increment, type Row } from '../../../src/index.ts'
-import { fieldsOf, ILL_FORMED, type Table, TENANTS, UNIQUE_FIELDS, VALUES } from './statement-tables.ts'
+import { fieldsOf, ILL_FORMED, NULLS_TAKE_DEFAULT, type Table, TENANTS, UNIQUE_FIELDS, VALUES } from './statement-tables.ts'
 
 const READS = ['get', 'get', 'getBy', 'query', 'query', 'count'] as const
 const WRITES = ['insert', 'insert', 'upsert', 'upsert', 'update', 'update', 'update', 'delete'] as const
@@ -209,6 +209,8 @@ export class StatementGenerator {
 
   #draw(scope: Scope, method: Method): Statement {
     const args = this.#arguments(scope, method)
+    if (method === 'upsert') for (const row of args[0] as Row[]) omitRefusedNulls(scope.table, row)
+    if (method === 'update') omitRefusedNulls(scope.table, args[1] as Row)
     if (this.#isInvalid(scope))
       args.push({ ...(args.pop() as object), ...this.#random.pick(INVALID_OPTIONS) })
     const statement = this.#statement(scope.table, method, args)
@@ -425,6 +427,11 @@ export class StatementGenerator {
 function deletesByConditionFirst(left: Statement, right: Statement): number {
   const rankOf = ({ method, args }: Statement): number => Number(method !== 'delete' || Array.isArray(args[0]))
   return rankOf(left) - rankOf(right)
+}
+
+/** Release 0.12 replaces these nulls with the field's default. This build refuses them in an update or upsert. */
+function omitRefusedNulls({ name }: Table, values: Row): void {
+  for (const field of NULLS_TAKE_DEFAULT[name] ?? []) if (values[field] === null) Reflect.deleteProperty(values, field)
 }
 
 function isOptional(table: Table, field: string): boolean {

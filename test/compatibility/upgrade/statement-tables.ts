@@ -121,6 +121,14 @@ export const TABLES: readonly Table[] = [
   table('partition_key', MILVUS, 'milvus'),
 ]
 
+/** By table, the fields that store their default in place of a null. */
+export const NULLS_TAKE_DEFAULT: Readonly<Record<string, readonly string[]>> = {
+  users: ['role', 'at', 'meta'],
+  altered: ['big'],
+  partitions: ['s'],
+  partition_key: ['s'],
+}
+
 /** Statements keep using the earlier definitions too, as a previous deployment would. */
 export const SCHEMA_CHANGES: readonly {
   apply(collections: Collections): Promise<unknown>

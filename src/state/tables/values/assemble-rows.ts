@@ -87,6 +87,14 @@ export function requireNullable(field: Field, row: number): void {
     throw invalidField(field, `cannot be null, as in row ${row}; give it a value`)
 }
 
+/** In a new row, a default replaces a null. In a stored row, that would overwrite a value with one that the caller has not named. */
+export function nullInUpdate(field: Field, row: number): RequestError {
+  return invalidField(
+    field,
+    `cannot be null, as in row ${row}, and its default applies only to new rows; give it a value, or omit it`,
+  )
+}
+
 /** Whether rows that omit the field get its default, or null. Throws if they must have it. */
 export function takesDefault(field: Field, { autoId, isPartial }: WriteRules): boolean {
   if (field.bm25 !== undefined || (field.isAutoId && autoId !== 'required')) return false
