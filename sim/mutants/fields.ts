@@ -22,7 +22,7 @@ export const FIELD_MUTANTS: readonly Mutant[] = [
   ),
   bug(
     'fields-kept-nulls-filled',
-    'a default with keepNulls changes no existing row',
+    'a default changes no existing row',
     'src/state/tables/catalog/change-fields.ts',
     '!keepsNulls && ',
     '',

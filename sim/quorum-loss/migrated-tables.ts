@@ -87,7 +87,7 @@ const OWN_CHANGES: Readonly<Record<string, TableChange>> = {
   defaulted: {
     async run({ db, table }) {
       await db.tables.addField(table, 'plan', 'string', { default: 'free' })
-      await db.tables.alterField(table, 'plan', { default: 'trial' })
+      await db.tables.alterField(table, 'plan', { default: 'trial', keepNulls: false })
       await db.tables.get(table).createIndex('email')
     },
   },

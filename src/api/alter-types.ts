@@ -52,8 +52,8 @@ export interface SchemaChanges {
    */
   renameField(name: string, from: string, to: string): Promise<void>
   /**
-   * Sets a field's default, or removes it with null, and then makes the field optional or required. Existing rows without a value
-   * read the field's first default, unless it is set with `keepNulls`.
+   * Sets a field's default, or removes it with null, and then makes the field optional or required. A default applies to new
+   * rows. A field's first default also replaces the stored nulls if the call has `optional: false` or `keepNulls: false`.
    *
    * @example
    * await db.tables.alterField('notes', 'tags', { default: [], optional: false })

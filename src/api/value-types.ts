@@ -52,8 +52,8 @@ export type CollectionOptions<Constraint = string | readonly string[]> = {
   /** The foreign keys of the table, which the node enforces for every writer: `[{ from: 'postId', table: 'posts', onDelete: 'cascade' }]`. */
   readonly references?: readonly Reference[]
   /**
-   * The values of the fields of `schema` that a new row omits: `{ banned: false }`. Existing rows without a value read a field's first
-   * constant default too. The handle calls a function for each new row, also for `id`: `{ id: () => crypto.randomUUID() }`.
+   * The values of the fields of `schema` that a new row omits: `{ banned: false }`. If `create()` adds the field,
+   * existing rows read its constant default too. The handle calls a function for each new row, also for `id`: `{ id: () => crypto.randomUUID() }`.
    */
   readonly defaults?: Readonly<Record<string, unknown>>
   /** A date field of `schema`. A row expires at that time, or never if it is null. */

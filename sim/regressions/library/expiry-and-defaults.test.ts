@@ -138,14 +138,14 @@ test('setExpiry() refuses a lifetime', () =>
     assert.equal(await rows.count(), 0)
   }))
 
-test('a default with keepNulls applies only to new rows', () =>
+test('a default applies only to new rows', () =>
   runConnected(SCENARIO, async ({ connect }) => {
     const { tables } = await connect()
     const options = { schema: { seats: 'integer?' }, unique: ['seats'] } as const
     const rows = await tables.create('rows', options)
     await rows.insert([{ id: 1 }])
     await rows.insert([{ id: 2 }, { id: 3, seats: 9 }])
-    await tables.alterField('rows', 'seats', { default: 5, keepNulls: true })
+    await tables.alterField('rows', 'seats', { default: 5 })
     await tables.create('rows', { ...options, defaults: { seats: 5 } })
     await rows.insert([{ id: 4 }])
     await tables.alterField('rows', 'seats', { default: 6 })

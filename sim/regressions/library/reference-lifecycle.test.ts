@@ -168,7 +168,7 @@ const REFUSED: Readonly<Record<string, readonly [Change, Reference?]>> = {
         delete_keys: [],
       }),
   ],
-  'a default that fills nulls': [({ db }) => db.tables.alterField('comments', 'postId', { default: 9 })],
+  'a default that fills nulls': [({ db }) => db.tables.alterField('comments', 'postId', { default: 9, keepNulls: false })],
   'a drop of from': [({ db }) => db.tables.dropField('comments', 'postId')],
   'a drop of to': [({ db }) => db.tables.dropField('posts', 'slug'), BY_SLUG],
   'a drop of the unique constraint': [({ db }) => db.tables.get('posts').dropIndex('slug'), BY_SLUG],
@@ -215,7 +215,7 @@ scenario('a rule that waits for the new name of its parent joins the bound one',
 
 scenario('the changes that break no rule keep it', async ({ db, blog, milvus }) => {
   const blogged = await blog()
-  await db.tables.alterField('comments', 'postId', { default: 9, keepNulls: true })
+  await db.tables.alterField('comments', 'postId', { default: 9 })
   await assert.rejects(blogged.comments.insert([{ id: 30 }]), VIOLATION)
   await db.tables.alterField('comments', 'postId', { optional: false })
   await db.tables.setExpiry('comments', 'until')

@@ -345,7 +345,7 @@ test('a retry after a lost reply applies once, even if a field has changed', () 
     const rows = await db.tables.create('rows', options)
     const ids: number[] = []
     for (const change of [
-      () => tables.alterField('rows', 'a', { default: 1 }),
+      () => tables.alterField('rows', 'a', { default: 1, keepNulls: false }),
       () => tables.alterField('rows', 'a', { default: 2, optional: false }),
       () => tables.renameField('rows', 'b', 'e'),
       () => tables.dropField('rows', 'c'),

@@ -50,7 +50,7 @@ test('a read that overlaps a first default returns no newer row by the older sch
     mock.method(ShardView.prototype, 'changeSchema', function (this: ShardView, schema: ShardView['schema']) {
       delayed.push(() => this.changeSchema(schema))
     })
-    await tables.alterField('rows', 'a', { default: 7 })
+    await tables.alterField('rows', 'a', { default: 7, keepNulls: false })
     // This insert checks no key, so it does not wait for the view.
     await tables.get('rows').insert([{ id: 2, b: 1 }], { onConflict: 'replace' })
     await wait(100)

@@ -58,13 +58,13 @@ export const ALTER_CASES: Cases = {
     await assert.rejects(db.tables.renameField(old.name, 'id', 'key'), invalid(/rebuild/))
   },
 
-  async 'existing nulls read the first default, and a later null stays null'(db) {
+  async 'with keepNulls: false, existing nulls read the first default, and a later null stays null'(db) {
     const { tables } = db
     const users = await tables.create('al_default', { schema: { role: 'string?' }, indexes: ['role'] })
     await users.insert([{ id: 1 }, { id: 2, role: 'admin' }])
     await users.insert([{ id: 3 }])
     assert.equal(await users.count({ where: { role: 'user' } }), 0)
-    await twice(() => tables.alterField(users.name, 'role', { default: 'user' }))
+    await twice(() => tables.alterField(users.name, 'role', { default: 'user', keepNulls: false }))
     await users.insert([{ id: 4 }, { id: 5, role: null }])
     await users.update([2], { role: null })
     await tables.alterField(users.name, 'role', { default: 'guest' })
@@ -112,7 +112,7 @@ export const ALTER_CASES: Cases = {
       j: { a: [1] },
       t: [],
     }
-    await tables.alterField(old.name, 'list', { default: defaults.list })
+    await tables.alterField(old.name, 'list', { default: defaults.list, keepNulls: false })
     const [next] = await Promise.all([
       tables.create(old.name, { schema, defaults }),
       tables.create(old.name, { schema, defaults }),
@@ -162,7 +162,7 @@ export const ALTER_CASES: Cases = {
     } as const
     const old = await tables.create('al_dropped', options)
     await old.insert([{ id: 1, email: 'a', fax: '1' }])
-    await assert.rejects(tables.alterField(old.name, 'fax', { default: '' }), invalid(/unique/))
+    await assert.rejects(tables.alterField(old.name, 'fax', { default: '', keepNulls: false }), invalid(/unique/))
     await old.dropIndex('email')
     await tables.create(old.name, options)
     await assert.rejects(old.insert([{ id: 2, email: 'a' }]), { code: 'uniqueViolation' })
@@ -228,7 +228,7 @@ export const ALTER_CASES: Cases = {
     await snapshots.create(rows.name, 'before')
     await tables.dropField(rows.name, 'a')
     await tables.renameField(rows.name, 'b', 'd')
-    await tables.alterField(rows.name, 'c', { default: 7 })
+    await tables.alterField(rows.name, 'c', { default: 7, keepNulls: false })
     await tables.get(rows.name).insert([{ id: 2, b: 'e', c: null }])
     await snapshots.create(rows.name, 'after')
     const restored = async (snapshot: string): Promise<unknown> =>

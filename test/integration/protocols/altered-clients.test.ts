@@ -34,7 +34,7 @@ test('a Milvus client and an export follow the changes to a sharded collection',
     await succeeded(milvus.insert({ collection_name, data: [{ id: 1, v, a: 1, d: 1 }] }))
     await tables.renameField(collection_name, 'a', 'renamed')
     await tables.alterField(collection_name, 'b', { default: 5, optional: false })
-    await tables.alterField(collection_name, 'c', { default: 6 })
+    await tables.alterField(collection_name, 'c', { default: 6, keepNulls: false })
     await tables.addField(collection_name, 'tags', 'string[]', { default: ['new'] })
     await tables.dropField(collection_name, 'd')
   })

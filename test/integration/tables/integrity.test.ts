@@ -95,7 +95,7 @@ test('a constraint with options replaces a plain one without a gap, and schema c
   await users.dropIndex('email', { ignoreCase: true })
   assert.match(warnings.at(-1) ?? '', /dropped nothing: .* with other options, as email \{"ignoreCase"/)
   await assert.rejects(
-    db.tables.alterField('replaced', 'deletedAt', { default: new Date(0) }),
+    db.tables.alterField('replaced', 'deletedAt', { default: new Date(0), keepNulls: false }),
     /unique constraint/,
   )
   await users.dropIndex('email', { ignoreCase: true, where: { deletedAt: null }, permanent: true })

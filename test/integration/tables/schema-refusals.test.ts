@@ -152,11 +152,11 @@ test('create gives an existing field no first default, and adds a new field with
   } as const
   await assert.rejects(tables.create('quotas', options), {
     code: 'collectionExists',
-    hint: /default: 5.*keepNulls/,
+    hint: /alterField\('quotas', 'quota', \{ default: 5 \}\)/,
   })
   assert.deepEqual(await tables.get('quotas').get([1]), [{ id: 1, quota: null }])
   await assert.rejects(tables.addField('quotas', 'quota', 'integer'), { hint: /optional: false/ })
-  await tables.alterField('quotas', 'quota', { default: 5, keepNulls: true })
+  await tables.alterField('quotas', 'quota', { default: 5 })
   assert.deepEqual(await (await tables.create('quotas', options)).get([1]), [
     { id: 1, quota: null, seats: 2 },
   ])

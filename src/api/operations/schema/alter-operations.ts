@@ -185,8 +185,7 @@ function compareAdded(collection: Collection, found: Field, wanted: Field): stri
 export function defaultChange(table: string, found: Field, { type, defaultValue }: Field): string {
   const isEncoded = type === DataType.timestamptz || type === DataType.json || type === DataType.array
   const call = `db.tables.alterField('${table}', '${found.name}', { default: ${isEncoded ? 'value' : showValue(defaultValue)} })`
-  const fillsNulls = found.isNullable && found.defaultValue === null && found.backfill === undefined
-  return `Call ${call} first, in a migration step.${fillsNulls ? ' It also replaces the nulls in existing rows, unless you add keepNulls: true.' : ''}`
+  return `Call ${call} first, in a migration step.`
 }
 
 export function hasSameType(left: Field, right: Field): boolean {
@@ -241,7 +240,9 @@ async function alterField(
   if (changes.default !== undefined) {
     const value = encodeDefault(field, changes.default)
     await setProperties(call, found, retiredDefault(found, field, value))
-    const keepsNulls = changes.keepNulls === true && { keepsNulls: true as const }
+    // A stored null may have a meaning, so it stays unless the call asks for a field without nulls.
+    const { keepNulls = changes.optional !== false } = changes
+    const keepsNulls = keepNulls && { keepsNulls: true as const }
     collection = await alterSchema(call, found, { kind: 'default', field: field.id, value, ...keepsNulls })
   }
   if (changes.optional === true) await alterSchema(call, collection, { kind: 'optional', field: field.id })
