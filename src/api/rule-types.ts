@@ -14,7 +14,7 @@ export type RuleOptions = {
   readonly onUpdate?: Readonly<Record<string, () => unknown>>
   /**
    * The allowed strings or a synchronous validator for each field: `{ status: ['open', 'paid'], email: z.email() }`. A write stores the
-   * validator's output. Nulls and reads are not validated.
+   * validator's output, and is refused unless that output would pass the validator unchanged. Nulls and reads are not validated.
    */
   readonly validate?: Readonly<Record<string, readonly string[] | Validator>>
 }

@@ -28,8 +28,8 @@ type Issue = {
 }
 type Verdict = { readonly value?: unknown; readonly issues?: readonly Issue[] }
 type Check = (value: unknown) => Verdict
-/** A part of a value that a validator has changed. `again` is that part after a second pass over the validator's output. */
-type Conversion = { readonly input: unknown; readonly output: unknown; readonly again: unknown }
+/** A part of a value that a validator has changed. */
+type Conversion = { readonly input: unknown; readonly output: unknown }
 
 export function hasRules(options: HandleOptions | undefined): boolean {
   return (
@@ -98,9 +98,8 @@ export class FieldRules {
   }
 
   /**
-   * Like `apply`, for the result of a backfill's or rebuild's function. That result often contains values of the `stored` row,
-   * which have been through their validator before. A second pass must not damage them, so this method keeps the JSON keys that
-   * a validator strips, and refuses a value that it converts on every pass, as a hash or a change of unit does.
+   * Like `apply`, for the result of a backfill's or rebuild's function. That result often contains JSON of the `stored` row, in
+   * which another client may have written keys that the validator strips. This method keeps those keys.
    */
   applyToStored(write: Write, result: Row, what: string, stored: Row): Row {
     const row = this.apply(write, result, what, write === 'Insert' ? stored : undefined)
@@ -109,10 +108,10 @@ export class FieldRules {
       Object.entries(stored).some(
         ([name, value]) => !this.#unchecked.includes(name) && contains(value, input),
       )
-    for (const [name, check] of this.#checks) {
+    for (const name of this.#checks.keys()) {
       const [given, validated] = [ownValue(result, name) ?? null, ownValue(row, name) ?? null]
       if (given === null || validated === null || isDeepStrictEqual(given, validated)) continue
-      const all = conversionsOf(given, validated, secondPass(check, validated))
+      const all = conversionsOf(given, validated)
       const added = all.filter(({ input }) => input === undefined).map(({ output }) => output)
       // A value that reappears under another key was moved, not stripped.
       const strips = all.some(
@@ -123,11 +122,6 @@ export class FieldRules {
         throw fieldError(
           name,
           `of ${what} has stored keys that its validator would remove; omit the field from the result, remove the keys in the function, or let the validator keep them`,
-        )
-      else if (all.some((one) => isRepeated(one) && isStored(one)))
-        throw fieldError(
-          name,
-          `of ${what} has a stored value, which its validator would convert again; omit the field from the result, or migrate without that validator`,
         )
     }
     return row
@@ -154,7 +148,13 @@ export class FieldRules {
       const verdict = check(value)
       const { issues } = verdict
       if (issues) throw fieldError(name, `of ${what} is invalid${describeIssue(issues[0])}`, issues)
-      row[name] = verdict.value ?? null
+      const output = verdict.value ?? null
+      if (output !== null && !isDeepStrictEqual(output, value) && !passesUnchanged(check, output))
+        throw fieldError(
+          name,
+          `of ${what} has a validator that changes or refuses its own output, so a row that is read and written back would be corrupted or refused; convert the value before the write, and let the validator only check it`,
+        )
+      row[name] = output
     }
     return row
   }
@@ -217,34 +217,29 @@ function explainPromise(
   return fieldError(name, 'needs a synchronous validator, but its validator returned a promise')
 }
 
-/** Passes a validator its own output. Returns undefined if the validator does not accept it, whether it reports that or throws. */
-function secondPass(check: Check, output: unknown): unknown {
+/**
+ * Whether a validator accepts its own output, and leaves it as it is. Lower-casing does, but a hash or a change of unit does not.
+ * A validator that throws has not accepted it.
+ */
+function passesUnchanged(check: Check, output: unknown): boolean {
   try {
     const { issues, value } = check(output)
-    return issues ? undefined : value
+    return !issues && isDeepStrictEqual(value, output)
   } catch {
-    return undefined
+    return false
   }
 }
 
 /** Lists the innermost parts in which a validator's output differs from its input. */
-function conversionsOf(input: unknown, output: unknown, again: unknown): Conversion[] {
+function conversionsOf(input: unknown, output: unknown): Conversion[] {
   const hasParts = Array.isArray(input)
     ? Array.isArray(output) && input.length === output.length
     : isPlainObject(input) && isPlainObject(output)
-  if (!hasParts) return isDeepStrictEqual(input, output) ? [] : [{ input, output, again }]
+  if (!hasParts) return isDeepStrictEqual(input, output) ? [] : [{ input, output }]
   const [before, after] = [input as Row, output as Row]
   return Object.keys({ ...before, ...after }).flatMap((key) =>
-    conversionsOf(ownValue(before, key), ownValue(after, key), (again as Row | undefined)?.[key]),
+    conversionsOf(ownValue(before, key), ownValue(after, key)),
   )
-}
-
-/**
- * Whether the conversion may be the second of its value. Lower-casing is harmless, because another pass changes nothing. So is a
- * change of type that the validator cannot repeat, such as parsing a string: its input was not its own output.
- */
-function isRepeated({ input, output, again }: Conversion): boolean {
-  return again === undefined ? typeof input === typeof output : !isDeepStrictEqual(again, output)
 }
 
 /** Whether `part` equals `value`, or one of its members at any depth. */
