@@ -8,7 +8,7 @@ export type Validator<Input = unknown, Output = Input> = {
   }
 }
 
-/** The node does not store these options, so they apply only to writes through the handle. */
+/** The node does not store these options, so they apply only to the writes of the `Database` that has declared them. */
 export type RuleOptions = {
   /** Sets each field in every insert, upsert and update that omits it: `{ updatedAt: () => new Date() }`. */
   readonly onUpdate?: Readonly<Record<string, () => unknown>>

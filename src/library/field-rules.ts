@@ -47,8 +47,16 @@ export class FieldRules {
   /** The declared fields that have no validator. */
   readonly #unchecked: readonly string[]
 
-  /** `fields` are those of `schema`. `names` lists all fields, including `id`, `vector` and `text`. */
-  constructor(options: HandleOptions, fields: readonly SchemaField[], names: readonly string[]) {
+  /**
+   * `fields` are those of `schema`. `names` lists all fields, including `id`, `vector` and `text`. The rules of `inherited` apply
+   * to those fields too. If several have the same kind of rule for a field, the last one counts.
+   */
+  constructor(
+    options: HandleOptions,
+    fields: readonly SchemaField[],
+    names: readonly string[],
+    inherited: readonly FieldRules[] = [],
+  ) {
     const { onUpdate = {}, validate = {}, ...others } = options
     const { defaults = {}, ...withoutDefaults } = others
     const given = entriesOf('defaults', defaults, names)
@@ -62,16 +70,21 @@ export class FieldRules {
     }
     if (options.id === 'auto' && 'id' in defaults)
       throw invalidArgument("id: 'auto' cannot be combined with a default for id")
+    const inherit = <Rule>(rulesOf: (other: FieldRules) => ReadonlyMap<string, Rule>): [string, Rule][] =>
+      inherited.flatMap((other) => [...rulesOf(other)].filter(([name]) => names.includes(name)))
     this.#generators = {
-      Insert: new Map([...initial, ...updated.filter(([name]) => !Object.hasOwn(defaults, name))]),
-      Update: new Map(updated),
+      Insert: new Map([
+        ...inherit((other) => other.#generators.Insert),
+        ...initial,
+        ...updated.filter(([name]) => !Object.hasOwn(defaults, name)),
+      ]),
+      Update: new Map([...inherit((other) => other.#generators.Update), ...updated]),
     }
-    this.#checks = new Map(
-      entriesOf('validate', validate, names).map(([name, rule]) => {
-        const type = fields.find((field) => field.name === name)?.declared
-        return [name, Array.isArray(rule) ? listCheck(name, rule, type) : validatorCheck(name, rule)]
-      }),
-    )
+    const checks = entriesOf('validate', validate, names).map(([name, rule]): [string, Check] => {
+      const type = fields.find((field) => field.name === name)?.declared
+      return [name, Array.isArray(rule) ? listCheck(name, rule, type) : validatorCheck(name, rule)]
+    })
+    this.#checks = new Map([...inherit((other) => other.#checks), ...checks])
     this.#unchecked = names.filter((name) => !this.#checks.has(name))
     this.#optional = new Set(fields.filter(({ isOptional }) => isOptional).map(({ name }) => name))
     // A rebuild without a key is identified by the JSON of these options. Adding a rule must not change that text, or the
@@ -80,6 +93,18 @@ export class FieldRules {
       initial.length > 0 && initial.length === given.length
         ? withoutDefaults
         : { ...others, ...(given.length > 0 && { defaults: this.#validate(constants, 'defaults') }) }
+  }
+
+  /** Whether this has a rule, for one of `names` or else for any field, of a kind that `other` lacks for that field. */
+  addsTo(other: FieldRules | null, names?: readonly string[]): boolean {
+    const others = other === null ? [] : other.#all()
+    return this.#all().some((rules, kind) =>
+      rules.keys().some((name) => names?.includes(name) !== false && others[kind]?.has(name) !== true),
+    )
+  }
+
+  #all(): ReadonlyMap<string, unknown>[] {
+    return [this.#generators.Insert, this.#generators.Update, this.#checks]
   }
 
   /**
