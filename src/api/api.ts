@@ -268,7 +268,8 @@ export interface Collections extends SchemaChanges, DeclaresRelations {
     options: O & WithShardKey,
   ): TypedCollection<O, O['shardBy'] & string>
   /**
-   * A typed handle on an existing collection, also on one created without a schema. Makes no call to the node.
+   * A typed handle on an existing collection, also on one created without a schema. Makes no call to the node. If the
+   * table lacks a `unique` or `references` of the options, the handle's reads and writes reject with `parameterInvalid`.
    *
    * @example
    * const events = db.tables.get('events', { schema: { at: 'date' } })

@@ -1,7 +1,7 @@
 /** Names for the arguments of writes, which the wire format identifies by position. */
 
 /** The positions of a `RowChange`. */
-type Positions = readonly [string, string, unknown, unknown?, object?]
+type Positions = readonly [string, string, unknown, unknown?, object?, object?]
 
 type PartsOf<Change> = Change extends Positions
   ? {

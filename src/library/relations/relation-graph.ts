@@ -59,7 +59,7 @@ export function linkTables(
   const tables = new Map<string, Table>()
   for (const [key, handle] of entriesOf(handles, 'the first argument of relate()')) {
     const declaration = isPlainObject(handle) ? declaredFields(handle) : UNTYPED
-    if (declaration === UNTYPED)
+    if (declaration.strictFields === null)
       throw invalidArgument(
         `relate() needs a handle with a schema for '${key}', as from db.tables.get(name, { schema })`,
       )

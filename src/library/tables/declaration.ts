@@ -4,6 +4,7 @@ import { invalidArgument } from '../../api/arguments.ts'
 import { parseSchema, type SchemaField } from '../../api/field-types.ts'
 import { FieldRules, type HandleOptions, hasRules } from '../field-rules.ts'
 import type { Transport } from '../transport.ts'
+import type { ConstraintCheck } from './constraint-check.ts'
 import type { SchemaFollower } from './schema-follower.ts'
 import { type DeclaredUnique, declaredUnique } from './unique-options.ts'
 
@@ -20,6 +21,8 @@ export type Declaration = {
   /** Null unless the handle generates or validates a field. */
   readonly rules: FieldRules | null
   readonly follower?: SchemaFollower
+  /** Set if `db.tables.get()` has declared `unique` or `references`. */
+  readonly constraints?: ConstraintCheck | undefined
   /** Set by `relate()`. Adds the handle's relations to its table in a transaction. */
   readonly withRelations?: <Table extends object>(table: Table, scope: ReadScope) => Table
   /** Set by `relate()`. Returns the error for a condition that tests a relation, or null. */

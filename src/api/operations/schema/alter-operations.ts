@@ -38,6 +38,7 @@ import { HoldfastError } from '../../holdfast-error.ts'
 import { encodeDefault } from '../row-encoding.ts'
 import type { ServiceClient } from '../service-client.ts'
 import { columnField, withStringLimit } from './collection-schema.ts'
+import { type DeclaredConstraints, requireConstraints } from './declared-constraints.ts'
 import { retiredDefault, retiredExpiry, setProperties, wasDefault } from './former-settings.ts'
 import { selectsNull } from './unique-constraints.ts'
 
@@ -61,7 +62,8 @@ export type AlterOperations = Omit<
   addField(...args: Parameters<SchemaChanges['addField']>): Promise<string | undefined>
   /** Resolves with false if the collection never had the field. */
   dropField(name: string, field: string): Promise<boolean>
-  fieldHistory(name: string): Promise<FieldHistory>
+  /** Rejects if the table lacks one of the `declared` constraints. */
+  fieldHistory(name: string, declared?: DeclaredConstraints): Promise<FieldHistory>
 }
 
 export function alterOperations(caller: ServiceClient): AlterOperations {
@@ -104,22 +106,28 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
           setExpiry(call, await describedCollection(call, target), field === null ? null : checked(field)),
         ),
       ),
-    async fieldHistory(name) {
-      const { schema, createdMs, partitions, hasPartitionKey } = await caller.describe(name)
-      // The caller may have read its rows just before a field was dropped.
-      const dropped = (schema.dropped ?? []).filter((field) =>
-        namesOf(field).every((one) => isDropped(schema, one)),
-      )
-      const fields = [...schema.fields, ...dropped]
-      return {
-        createdMs,
-        fields: schema.fields.map((field) => field.name),
-        shardBy: shardKeyOf(schema)?.name,
-        hasNamedPartitions: partitions.length > 1 && !hasPartitionKey,
-        renamed: fields.map(namesOf).filter(({ length }) => length > 1),
-        relaxed: fields.filter(({ hasChangedNullability }) => hasChangedNullability).flatMap(namesOf),
-      }
-    },
+    fieldHistory: async (name, declared) =>
+      caller.run('DescribeCollection', name, async (call, target) => {
+        const collection = await describedCollection(call, target)
+        if (declared !== undefined) requireConstraints(call.catalog.known, collection, declared)
+        return historyOf(collection)
+      }),
+  }
+}
+
+function historyOf({ schema, createdMs, partitions, hasPartitionKey }: Collection): FieldHistory {
+  // The caller may have read its rows just before a field was dropped.
+  const dropped = (schema.dropped ?? []).filter((field) =>
+    namesOf(field).every((one) => isDropped(schema, one)),
+  )
+  const fields = [...schema.fields, ...dropped]
+  return {
+    createdMs,
+    fields: schema.fields.map((field) => field.name),
+    shardBy: shardKeyOf(schema)?.name,
+    hasNamedPartitions: partitions.length > 1 && !hasPartitionKey,
+    renamed: fields.map(namesOf).filter(({ length }) => length > 1),
+    relaxed: fields.filter(({ hasChangedNullability }) => hasChangedNullability).flatMap(namesOf),
   }
 }
 

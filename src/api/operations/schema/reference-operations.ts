@@ -19,8 +19,10 @@ import {
 import { loadRestored } from '../../../server/tables/service/load-on-use.ts'
 import {
   type Collection,
-  collectionNamed,
+  type Collections,
+  collectionWithId,
   DELETE_ACTIONS,
+  type Reference as StoredReference,
 } from '../../../state/tables/catalog/collections.ts'
 import {
   type AddReference,
@@ -115,7 +117,7 @@ export async function ensureReferences(
     const state = await caller.run('DescribeCollection', name, async (call, target) => {
       const child = await describedCollection(call, target)
       await bindReferences(call, child)
-      if (hasReference(call, newestVersion(call, child), declared)) return 'present'
+      if (storedReference(call.catalog.known, newestVersion(call, child), declared)?.isValid) return 'present'
       return !restores && wasReference(child, declared) ? 'dropped' : 'missing'
     })
     if (state === 'dropped')
@@ -159,13 +161,20 @@ export function bindReferencesTo(caller: ServiceClient, parent: Collection): Pro
   })
 }
 
-function hasReference({ catalog: { known } }: Call, child: Collection, declared: DeclaredReference): boolean {
-  const found = findReference(known, child, changeOf(child.schema, declared))
-  if (found?.isValid !== true || found.onDelete !== declared.onDelete) return false
-  const parent = collectionNamed(known, child.database, declared.table)
-  if (parent === null) return String(found.parent.fields) === String(declared.to)
-  const to = declared.to?.map((name) => fieldNamed(parent.schema, name)?.id) ?? keyFieldsOf(parent)
-  return 'id' in found.parent && String(found.parent.fields) === String(to)
+/** The table's rule with the declared fields, parent and action. It may still wait for its parent or for its validation. */
+export function storedReference(
+  catalog: Collections,
+  child: Collection,
+  declared: DeclaredReference,
+): StoredReference | undefined {
+  const found = findReference(catalog, child, changeOf(child.schema, declared))
+  if (found?.onDelete !== declared.onDelete) return undefined
+  const parent = 'id' in found.parent ? collectionWithId(catalog, found.parent.id) : null
+  const to =
+    parent === null
+      ? declared.to
+      : (declared.to?.map((name) => fieldNamed(parent.schema, name)?.id) ?? keyFieldsOf(parent))
+  return String(found.parent.fields) === String(to) ? found : undefined
 }
 
 function requireVersion({ clusterVersion }: Call): void {
