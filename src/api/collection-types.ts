@@ -139,6 +139,7 @@ export interface Collection<R extends object = Row>
   get(ids: readonly RowKey[], options?: Pick<QueryOptions, 'fields' | 'signal'>): Promise<R[]>
   /**
    * The row whose fields equal `values`, or null. Of several, the one with the lowest key. The values can come from a request.
+   * If the table has a unique constraint on exactly these fields, its `ignoreCase` and `where` apply.
    *
    * @example
    * const row = await books.getBy({ year: 2010 })

@@ -426,6 +426,7 @@ export interface TypedCollection<O extends TableOptions, ShardKey extends string
   ): Promise<Rows<O, Name | ShardKey>>
   /**
    * The row whose fields equal `values`, or null. Of several, the one with the lowest key. The values can come from a request.
+   * If the table has a unique constraint on exactly these fields, its `ignoreCase` and `where` apply.
    *
    * @example
    * const row = await notes.getBy({ views: 20 })

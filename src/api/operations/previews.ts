@@ -139,6 +139,7 @@ async function attemptWrite(
       catalogVersion,
       schema: declaredSchema(collection.schema),
       hasChildren: referrersOf(collection).length > 0,
+      hasPartialUnique: tableOf(collection).unique.some(({ where }) => where !== undefined),
     }
   if (summary !== undefined) reply.written = writtenBy(change, collection, summary, omitsRows)
   addWriteFacts(reply, change, planned, conclusion)

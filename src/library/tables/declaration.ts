@@ -56,7 +56,7 @@ export function declarationOf(options: HandleOptions | undefined): Declaration {
     names,
     hasAutoId: options.id === 'auto',
     shardBy: options.shardBy,
-    unique: declaredUnique(options, fields),
+    unique: declaredUnique(options),
     strictFields: names,
     rules,
   }

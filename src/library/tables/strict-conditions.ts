@@ -1,6 +1,7 @@
 /** Refuses the conditions through which a missing or crafted request value would select other rows (docs/guide/user-input.md). */
 import { isDate } from 'node:util/types'
 import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import type { IdentifyingQuery } from '../../api/operations/reads/identified-row.ts'
 import type { Where } from '../../api/where-types.ts'
 import { showValue } from '../../state/tables/values/bad-value.ts'
 import type { Transport } from '../transport.ts'
@@ -8,10 +9,10 @@ import type { Transport } from '../transport.ts'
 const PLAIN_TYPES = ['string', 'number', 'bigint', 'boolean']
 
 /**
- * Builds the condition of `getBy()`. It accepts only plain values, so that an object from a request cannot act as an
+ * Builds the query of `getBy()`. It accepts only plain values, so that an object from a request cannot act as an
  * operator.
  */
-export function equalTo(values: unknown): Where {
+export function queryBy(values: unknown): IdentifyingQuery & { readonly limit: 1 } {
   const where = isPlainObject(values) ? { ...values } : {}
   const names = Object.keys(where)
   if (names.length === 0)
@@ -23,7 +24,7 @@ export function equalTo(values: unknown): Where {
         `getBy() needs a string, number, boolean or Date for '${name}', not ${showValue(value)}`,
       )
   }
-  return where as Where
+  return { where: where as Where, limit: 1, by: true }
 }
 
 export type SelectingMethod = 'update' | 'updateMany' | 'delete' | 'deleteMany'

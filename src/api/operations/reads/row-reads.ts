@@ -32,6 +32,7 @@ import { type MayPack, packBlock, packRows } from '../../packed-rows.ts'
 import type { OrderBy } from '../../schema-types.ts'
 import { storedIds, visibleOutput } from '../row-keys.ts'
 import { type AggregateQuery, checkAggregateOptions, prepareAggregate } from './aggregate.ts'
+import { type IdentifyingQuery, identifyRow } from './identified-row.ts'
 import { cursorAt, parseCursor } from './query-cursor.ts'
 import {
   countOption,
@@ -57,6 +58,7 @@ export const ORDERED_QUERY_OPTIONS: readonly ((typeof QUERY_OPTIONS)[number] | '
 
 const OPTIONS = {
   get: ['fields'],
+  getBy: ['where', 'by', 'limit', 'fields'],
   query: ORDERED_QUERY_OPTIONS,
   page: [...FILTER_OPTIONS, 'fields', 'orderBy', 'limit', 'after'],
   count: FILTER_OPTIONS,
@@ -89,6 +91,8 @@ export function checkReadOptions([operation, selection, options = {}]: readonly 
   ...unknown[],
 ]): void {
   if (operation === 'aggregate') checkAggregateOptions(selection as AggregateQuery)
+  else if (operation === 'query' && (selection as IdentifyingQuery | null)?.by === true)
+    checkOptions('getBy()', selection as object, OPTIONS.getBy)
   else
     checkOptions(`${operation}()`, (operation === 'get' ? options : selection) as object, OPTIONS[operation])
 }
@@ -126,7 +130,8 @@ function lookupRead(
 function queryRead(options: Omit<OrderedQuery, 'after'>, mayPack: MayPack, drawSeed: DrawSeed): RowRead {
   return readOf(options, mayPack, (call, collection, projection) => {
     const skip = largeOffsetOf(options)
-    const request = planQuery(collection, skip > 0 ? { ...options, offset: 0 } : options, projection)
+    const query = skip > 0 ? { ...options, offset: 0 } : identifyRow(collection, options)
+    const request = planQuery(collection, query, projection)
     const filter = withSeed({ u32: () => drawSeed(call) }, request.filter)
     return planRowQuery(collection, filter === request.filter ? request : { ...request, filter }, skip)
   })
