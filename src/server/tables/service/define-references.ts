@@ -2,7 +2,7 @@
  * Adds a reference to tables that may have rows: declare, fence, validate, publish
  * (docs/internals/design/collections/references.md).
  *
- * Failure model: an interrupted call leaves a reference that new writes obey. Calling again validates it or removes it.
+ * Failure model: an interrupted call leaves a reference that new writes obey, and that restricts deletes. Calling again validates it or removes it.
  */
 
 import { sleep } from '../../../env/clock.ts'

@@ -108,7 +108,7 @@ export class ReferenceKeeper {
   *#followDeleted(parent: Draft, rows: readonly RowVersion[], next: (Written | Cascaded)[]): Task<void> {
     for (const referrer of parent.table.referrers) {
       const lost = { parent, referrer, links: linksOf(parent.table, rows, referrer.to) }
-      if (referrer.onDelete === 'restrict') this.#lost.push(lost)
+      if (referrer.onDelete === 'restrict' || this.#isPending(referrer, parent)) this.#lost.push(lost)
       else yield* this.#applyAction(lost, next)
     }
   }
@@ -164,12 +164,19 @@ export class ReferenceKeeper {
       const [orphan] = versionsOf(found)
       if (orphan === undefined) continue
       const values = describe(parent.table, referrer.to, linksOf(table, [orphan], referrer.from)[0] as Link)
+      const note = this.#isPending(referrer, parent) ? ', or repeat the call once create() or addReference() has validated the reference' : ''
       throw violation(
         table,
         referrer.from,
-        `rows of '${table.name}' still refer to the row of '${parent.table.name}' with ${values}; delete or change them first`,
+        `rows of '${table.name}' still refer to the row of '${parent.table.name}' with ${values}; delete or change them first${note}`,
       )
     }
+  }
+
+  /** Whether the rule's action waits for its validation. That may fail and remove the rule, which could not undo a cascade. */
+  #isPending({ child, id, onDelete }: Referrer, parent: Draft): boolean {
+    const rules = onDelete === 'restrict' ? [] : (this.#draftOf(child, parent)?.table.references ?? [])
+    return rules.some((rule) => rule.id === id && !rule.isValid)
   }
 
   /** Undefined if the table was dropped while the program was planned. Its rules have then ended. */
