@@ -17,12 +17,14 @@ import {
   type Reference,
   type UniqueRule,
 } from '../../../state/tables/catalog/collections.ts'
+import { INDEX_COLUMNS_MAX } from '../../../state/tables/catalog/compound-indexes.ts'
 import {
   type AddReference,
   bindingsOf,
   changeReferences,
   findReference,
   isReadyAsParent,
+  namesIn,
   referencesFrom,
 } from '../../../state/tables/catalog/references.ts'
 import { Draft } from '../../../state/tables/executor/draft.ts'
@@ -34,8 +36,11 @@ import { tableOf } from '../../../state/tables/executor/table.ts'
 import { everyRow } from '../../../state/tables/executor/unique-rows.ts'
 import { encodeRecordBatch } from '../../../state/tables/record-batch.ts'
 import { RequestError } from '../../../state/tables/request/request-error.ts'
+import { checkName } from '../../../state/tables/request/schema-rules.ts'
+import { FIELD_NAME } from '../../../state/tables/schema.ts'
 import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import { shardKeyOf } from '../../../state/tables/sharding.ts'
 import type { Key } from '../../../state/tables/values/cells.ts'
 import { toBlock } from '../../../state/tables/values/row-block.ts'
 import { ChangeRefused } from '../collection-catalog.ts'
@@ -129,6 +134,7 @@ export async function checkNewTable(
     for (const change of child === table ? own : bindingsOf(catalog, child)) {
       if (child !== table && change.table !== table.name) continue
       const current = collectionWithId(catalog, child.id) as Collection
+      requirePossibleParent(catalog, child, change)
       catalog = collectionsOf(changeReferences(catalog, current, change))
       requireOneGroup(call, catalog, child, change)
     }
@@ -154,6 +160,7 @@ function parentOf({ catalog }: Call, { parent }: Reference): Collection | null {
 
 async function declare(call: Call, child: Collection, change: AddReference): Promise<Collection> {
   const catalog = await awaitParents(call, child, [change])
+  requirePossibleParent(catalog, child, change)
   const uses = requireOneGroup(call, catalog, child, change)
   try {
     const declared = await constrain(call, child, change)
@@ -167,6 +174,27 @@ async function declare(call: Call, child: Collection, change: AddReference): Pro
       throw error
     return declare(call, child, change)
   }
+}
+
+/**
+ * A rule that waits for its parent refuses every row with a value in `from`. This throws if no table could end that wait. The state
+ * machine compares the rule with a parent that exists.
+ */
+function requirePossibleParent(catalog: Collections, child: Collection, { from, table, to }: AddReference): void {
+  if (collectionNamed(catalog, child.database, table) !== null) return
+  checkName('table', table, 'parameterInvalid')
+  for (const name of to ?? []) checkName('field', name, 'parameterInvalid', FIELD_NAME)
+  const refuse = (problem: string): never => {
+    const label = `(${namesIn(child, from).join(', ')}) of '${child.name}' cannot refer to '${table}'`
+    throw new RequestError('parameterInvalid', `${label}: ${problem}`)
+  }
+  const shardKey = shardKeyOf(child.schema)
+  if (from.length > INDEX_COLUMNS_MAX) refuse(`a reference has at most ${INDEX_COLUMNS_MAX} fields`)
+  if (to !== undefined && from.length !== to.length) refuse(`from needs one field for each of (${to.join(', ')})`)
+  if (shardKey !== null && !from.includes(shardKey.id))
+    refuse(`the tables cannot share a transaction unless from has the shard key '${shardKey.name}'`)
+  if (to === undefined && (from.length > (shardKey === null ? 1 : 2) || (shardKey && from[0] !== shardKey.id)))
+    refuse("from must match that table's key, which is id, after the shard key if it has one; or name other fields in to")
 }
 
 /** A concurrent `create()` lists its table before it loads it and adds its unique constraints. Returns a catalog after those steps. */

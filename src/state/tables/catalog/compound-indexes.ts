@@ -13,7 +13,7 @@ import type { Collection, Properties } from './collections.ts'
 export type IndexColumn = { readonly field: Field; readonly path: readonly string[] }
 export type CompoundIndex = { readonly property: string; readonly columns: readonly IndexColumn[] }
 
-const INDEX_COLUMNS_MAX = 8
+export const INDEX_COLUMNS_MAX = 8
 /** The rest of the name is JSON: for each column, a list of its field's name and its path. */
 const PREFIX = 'compound_index.'
 const isColumnList = listOf(listOf(isString))
