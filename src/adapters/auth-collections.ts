@@ -5,7 +5,7 @@
  * Failure model: a table that lacks a required field or has an unusable type is refused, and left unchanged.
  */
 // oxlint-disable no-restricted-globals -- Converts stored times, and reads no clock.
-import type { Collection, Database, FieldType, Row, Transaction, TransactionCollection } from '../connect.ts'
+import type { Collection, Database, FieldType, Row, Transaction, TransactionCollection, TypedOptions } from '../connect.ts'
 import type { AuthTable } from './auth-tables.ts'
 import { create, once } from './create-once.ts'
 
@@ -33,6 +33,7 @@ const SECONDS = { gt: 1e8, lt: 1e10 }
 const MILLISECONDS = { gt: 2.54e11 }
 /** The years 2017 to 2096. */
 const CURRENT_MS = { gt: 1.5e12, lt: 4e12 }
+const VALIDATION_ERRORS: readonly unknown[] = ['foreignKeyViolation', 'indexNotFound', 'permissionDenied']
 
 export function openTables(db: Database): OpenTable {
   return once(async (name, table) => {
@@ -45,7 +46,7 @@ export function openTables(db: Database): OpenTable {
     }
     try {
       // The schemas are known only at run time, so the rows are untyped.
-      const collection = (await create(db, name, table.options)) as Collection
+      const collection = (await createModel(db, name, table.options)) as Collection
       return { name, storedName: (field) => field, handleIn: (tx) => tx?.table(collection) ?? collection }
     } catch (error) {
       if ((error as { code?: unknown }).code !== 'collectionExists') throw error
@@ -53,6 +54,22 @@ export function openTables(db: Database): OpenTable {
       if (!isImported(stored, table)) throw error
       return adopt(db, name, stored, table)
     }
+  })
+}
+
+/**
+ * `create()` reports the stored references that its options lack. The adapter adds its own later (auth-references.ts), and the
+ * application may have added others, so this declares whichever the table has.
+ */
+async function createModel(db: Database, name: string, options: TypedOptions): Promise<unknown> {
+  const { references } = await db.tables.describe(name).catch((error: unknown) => {
+    if ((error as { code?: unknown }).code !== 'collectionNotFound') throw error
+    return { references: [] }
+  })
+  return create(db, name, { ...options, references }).catch((error: unknown) => {
+    // One of them was still being validated, and that has failed here too. It must not stop sign-ins.
+    if (references.length === 0 || !VALIDATION_ERRORS.includes((error as { code?: unknown }).code)) throw error
+    return create(db, name, options)
   })
 }
 
@@ -112,7 +129,7 @@ async function adopt(
   const defaults = Object.fromEntries(
     Object.entries(options.defaults ?? {}).filter(([field]) => !storedName(stored, field)),
   )
-  const collection = (await create(db, table, {
+  const collection = (await createModel(db, table, {
     id: options.id ?? 'string',
     schema,
     unique,

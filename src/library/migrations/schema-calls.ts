@@ -77,7 +77,8 @@ export async function callRecorded(
   const target = await targetOf(transport, name)
   await record.save(entry, { target })
   // In a step, `dropReference` is permanent, and `create` also restores the indexes and references that an earlier step has dropped.
-  const flags = call === 'create' || call === 'dropReference' ? [true] : []
+  // The table also records that a step has added a reference.
+  const flags = call === 'create' || call === 'addReference' || call === 'dropReference' ? [true] : []
   const result = await (transport.call as Send)(call, ...args, ...flags).catch(async (error: unknown) => {
     // A refused call needs no entry. If the entry cannot be erased, the next run treats the call as interrupted.
     if (earlier === undefined && !isInDoubt(error)) await Promise.allSettled([record.erase(entry)])

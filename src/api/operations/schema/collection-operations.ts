@@ -44,8 +44,9 @@ import {
   schemaOf,
 } from './collection-schema.ts'
 import { addOptionalVector, applySettings } from './collection-settings.ts'
+import { withOrigin } from './former-settings.ts'
 import { mismatchError, reconcileFields } from './reconcile-fields.ts'
-import { bindReferencesTo, changeOf, ensureReferences, runAsDeclarer } from './reference-operations.ts'
+import { bindReferencesTo, changeOf, ensureReferences, reportUndeclared, runAsDeclarer } from './reference-operations.ts'
 import {
   createScalarIndex,
   dropScalarIndex,
@@ -69,8 +70,8 @@ import {
 } from './unique-constraints.ts'
 
 export type CollectionOperations = {
-  /** Resolves with warnings. `restores`: it also creates the indexes that were dropped. */
-  create(name: string, options: CreateOptions, restores?: boolean): Promise<string[] | undefined>
+  /** Resolves with warnings. In a migration step, it also creates the indexes and references that were dropped. */
+  create(name: string, options: CreateOptions, isInStep?: boolean): Promise<string[] | undefined>
   list(): Promise<string[]>
   load(name: string): Promise<void>
   release(name: string): Promise<void>
@@ -84,37 +85,13 @@ export type CollectionOperations = {
 }
 
 export function collectionOperations(caller: ServiceClient): CollectionOperations {
-  const load = (name: string): Promise<void> =>
-    caller.run('LoadCollection', name, async (call, target) => {
-      await call.catalog.change({ kind: 'load', ...nameOf(call, target), partitions: null })
-    })
   return {
-    load,
+    load: (name) => load(caller, name),
     release: (name) =>
       caller.run('ReleaseCollection', name, async (call, target) => {
         await call.catalog.change({ kind: 'release', ...nameOf(call, target), partitions: null })
       }),
-    async create(name, options, restores) {
-      const definition = parseDefinition(options)
-      const existing = await ensureCollection(caller, name, definition)
-      requireDefinition(name, existing, definition)
-      const found = await addOptionalVector(caller, name, existing, definition)
-      requireVector(name, found, definition)
-      if (definition.dimension !== undefined) await ensureVectorIndex(caller, name, found, definition)
-      const warnings = await reconcileFields(caller, name, found, definition)
-      warnings.push(...(await ensureIndexes(caller, name, definition.indexes, false, restores === true)))
-      await applySettings(caller, name, found, definition)
-      // An unchanged, loaded collection needs no privilege beyond a reader's.
-      if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(name)
-      warnings.push(...(await ensureIndexes(caller, name, definition.unique, true, restores === true)))
-      // The previous release of an application still starts after a later one has dropped the field.
-      const references = definition.declaredReferences.filter(
-        ({ from }) => !from.some((field) => isDropped(found.schema, field)),
-      )
-      warnings.push(...(await ensureReferences(caller, name, references, restores === true)))
-      if (found.loaded === null) await bindReferencesTo(caller, found)
-      return warnings
-    },
+    create: (name, options, isInStep) => create(caller, name, options, isInStep === true),
     list: () =>
       caller.run('ShowCollections', '', async (call, target) =>
         visibleCollections(call, await call.catalog.read(), databaseOf(call, target)).map(({ name }) => name),
@@ -141,18 +118,59 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
   }
 }
 
+function load(caller: ServiceClient, name: string): Promise<void> {
+  return caller.run('LoadCollection', name, async (call, target) => {
+    await call.catalog.change({ kind: 'load', ...nameOf(call, target), partitions: null })
+  })
+}
+
+async function create(
+  caller: ServiceClient,
+  name: string,
+  options: CreateOptions,
+  isInStep: boolean,
+): Promise<string[]> {
+  const definition = parseDefinition(options)
+  await ensureCollection(caller, name, definition, isInStep)
+  const [existing, undeclared] = await caller.run('DescribeCollection', name, async (call, target) => {
+    const table = await describedCollection(call, target)
+    requireDefinition(name, table, definition)
+    // A step describes the table as it was at the time.
+    return [table, isInStep ? [] : reportUndeclared(call.catalog.known, table, definition.declaredReferences)] as const
+  })
+  const found = await addOptionalVector(caller, name, existing, definition)
+  requireVector(name, found, definition)
+  if (definition.dimension !== undefined) await ensureVectorIndex(caller, name, found, definition)
+  const ofFields = await reconcileFields(caller, name, found, definition)
+  const ofIndexes = await ensureIndexes(caller, name, definition.indexes, false, isInStep)
+  await applySettings(caller, name, found, definition)
+  // An unchanged, loaded collection needs no privilege beyond a reader's.
+  if (!found.partitions.every(({ id }) => found.loaded?.includes(id))) await load(caller, name)
+  const ofUnique = await ensureIndexes(caller, name, definition.unique, true, isInStep)
+  // The previous release of an application still starts after a later one has dropped the field.
+  const references = definition.declaredReferences.filter(
+    ({ from }) => !from.some((field) => isDropped(found.schema, field)),
+  )
+  const ofReferences = await ensureReferences(caller, name, references, isInStep)
+  if (found.loaded === null) await bindReferencesTo(caller, found)
+  return [...ofFields, ...ofIndexes, ...ofUnique, ...ofReferences, ...undeclared]
+}
+
 async function ensureCollection(
   caller: ServiceClient,
   name: string,
   definition: Definition,
-): Promise<Collection> {
+  isInStep: boolean,
+): Promise<void> {
   const exists = await caller.run(
     'HasCollection',
     name,
     async (call, target) =>
       collectionNamed(await call.catalog.read(), databaseOf(call, target), name) !== null,
   )
-  const properties = propertiesOf(definition)
+  const empty = { schema: { fields: [] }, properties: {} }
+  const origins = withOrigin(empty, definition.declaredReferences, isInStep ? 'step' : 'creation')
+  const properties = { ...propertiesOf(definition), ...origins }
   const schema = (): Schema => {
     const wanted = schemaOf(name, definition)
     // Validate the indexes now, so that a misspelt one leaves no collection behind.
@@ -181,7 +199,6 @@ async function ensureCollection(
     // A concurrent call created it first.
     if (!(error instanceof ChangeRefused && error.kind === 'collectionExists')) throw error
   }
-  return caller.describe(name)
 }
 
 function requireDefinition(

@@ -2,7 +2,7 @@
  * `create()` refuses a default or an expiry field that the table does not have. But the previous deployment of an application
  * declares the one that a migration has replaced, and must still start. A migration therefore records each setting that it
  * replaces, in a property of the table (docs/internals/formats/collections.md). It also records a reference that it drops, which
- * that deployment's `create()` would otherwise add again.
+ * that deployment's `create()` would otherwise add again, and the origin of a reference, which that deployment may not declare.
  */
 import { sha256Hex } from '../../../base/checksum.ts'
 import { type Call, newestVersion } from '../../../server/tables/service/call.ts'
@@ -20,10 +20,14 @@ import {
 const DEFAULTS_PREFIX = 'holdfast.former_defaults.'
 const EXPIRY_FIELDS = 'holdfast.former_expiry_fields'
 const REFERENCES = 'holdfast.former_references'
+const ORIGINS = { creation: 'holdfast.initial_references', step: 'holdfast.migrated_references' }
 /** How many values each property keeps. */
 const VALUES_MAX = 8
 /** One migration may drop every reference of a table. */
 const REFERENCES_MAX = 32
+
+/** A reference was declared in the `create()` that made its table, or added by a migration step. */
+type ReferenceOrigin = keyof typeof ORIGINS
 
 function listOf(properties: Properties, name: string): string[] {
   return properties[name]?.split(',') ?? []
@@ -65,6 +69,29 @@ export function retiredReference(
 
 export function wasReference({ schema, properties }: Collection, reference: DeclaredReference): boolean {
   return listOf(properties, REFERENCES).includes(referenceDigest(schema, reference))
+}
+
+/** Returns the properties to set before these references are added. */
+export function withOrigin(
+  { schema, properties }: Pick<Collection, 'schema' | 'properties'>,
+  references: readonly DeclaredReference[],
+  origin: ReferenceOrigin,
+): Properties {
+  const [name, added] = [ORIGINS[origin], references.map((one) => originDigest(schema, one))]
+  const known = listOf(properties, name)
+  if (added.every((digest) => known.includes(digest))) return {}
+  return { [name]: [...new Set([...known, ...added])].slice(-REFERENCES_MAX).join() }
+}
+
+/** Undefined for a reference that was added later and outside a step, or by a release up to 0.12. */
+export function originOf({ schema, properties }: Collection, reference: DeclaredReference): ReferenceOrigin | undefined {
+  const digest = originDigest(schema, reference)
+  return (['step', 'creation'] as const).find((origin) => listOf(properties, ORIGINS[origin]).includes(digest))
+}
+
+/** Omits the parent's name, because a reference follows its parent through a rename. */
+function originDigest(schema: Schema, reference: DeclaredReference): string {
+  return referenceDigest(schema, { ...reference, table: '' })
 }
 
 /** Uses the oldest name of each field, because a rename changes the current one, and a rebuild changes the ID. */

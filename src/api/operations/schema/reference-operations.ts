@@ -27,8 +27,11 @@ import {
 import {
   type AddReference,
   type DeclaredReference,
+  declaredReference,
   findReference,
   keyFieldsOf,
+  referenceCall,
+  referencesFrom,
 } from '../../../state/tables/catalog/references.ts'
 import { fieldNamed, isDropped, type Schema } from '../../../state/tables/schema.ts'
 import { showValue } from '../../../state/tables/values/bad-value.ts'
@@ -36,17 +39,18 @@ import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts
 import { HoldfastError } from '../../holdfast-error.ts'
 import type { Reference } from '../../value-types.ts'
 import type { ServiceClient } from '../service-client.ts'
-import { retiredReference, setProperties, wasReference } from './former-settings.ts'
+import { originOf, retiredReference, setProperties, wasReference, withOrigin } from './former-settings.ts'
 
 export type ReferenceOperations = {
-  addReference(name: string, reference: Reference): Promise<void>
+  /** With `isInStep`, `create()` accepts options that lack the reference. */
+  addReference(name: string, reference: Reference, isInStep?: boolean): Promise<void>
   /** With `isPermanent`, `create()` does not add the reference again. */
   dropReference(name: string, reference: Reference, isPermanent?: boolean): Promise<void>
 }
 
 export function referenceOperations(caller: ServiceClient): ReferenceOperations {
   return {
-    addReference: async (name, given) => declare(caller, name, parseReference(given)),
+    addReference: async (name, given, isInStep) => declare(caller, name, parseReference(given), isInStep === true),
     async dropReference(name, given, isPermanent) {
       const declared = parseReference(given)
       await caller.run('DropIndex', name, async (call, target) => {
@@ -103,14 +107,41 @@ export function changeOf(schema: Schema, { from, table, to, onDelete }: Declared
 }
 
 /**
- * Adds the references that the table lacks. Only a missing one requires more privileges than a reader's. Without `restores`, it
- * returns a warning instead for each one that a migration has dropped.
+ * Looks for stored references that the options of `create()` lack. Such a rule still deletes or refuses rows, although the application
+ * no longer shows it. If the table was created with the rule, every deployment has declared it, so it was removed, and this throws.
+ * If it was added later, the caller may be the previous deployment, which must still start: it gets a warning, unless a migration
+ * step has added the rule.
+ */
+export function reportUndeclared(
+  catalog: Collections,
+  child: Collection,
+  wanted: readonly DeclaredReference[],
+): string[] {
+  const declared = wanted
+    .filter(({ from }) => from.every((field) => fieldNamed(child.schema, field) !== null))
+    .map((one) => findReference(catalog, child, changeOf(child.schema, one)))
+  return referencesFrom(child).flatMap((rule) => {
+    const stored = declaredReference(catalog, child, rule)
+    const origin = originOf(child, stored)
+    if (declared.includes(rule) || origin === 'step') return []
+    const { from, table, onDelete } = stored
+    const problem = `table '${child.name}' has a reference from (${from.join(', ')}) to '${table}' with onDelete: '${onDelete}', which references lacks`
+    const drop = referenceCall('dropReference', child.name, stored)
+    const hint = `create() drops no reference. Declare it, or first call ${drop}.`
+    if (origin === 'creation') throw new HoldfastError({ code: 'collectionExists', message: problem, hint })
+    return `${problem}; it stays in force, so declare it, or call ${drop}`
+  })
+}
+
+/**
+ * Adds the references that the table lacks. Only a missing one requires more privileges than a reader's. Unless the call `isInStep`,
+ * it returns a warning instead for each one that a migration has dropped.
  */
 export async function ensureReferences(
   caller: ServiceClient,
   name: string,
   wanted: readonly DeclaredReference[],
-  restores: boolean,
+  isInStep: boolean,
 ): Promise<string[]> {
   const warnings: string[] = []
   for (const declared of wanted) {
@@ -118,21 +149,23 @@ export async function ensureReferences(
       const child = await describedCollection(call, target)
       await bindReferences(call, child)
       if (storedReference(call.catalog.known, newestVersion(call, child), declared)?.isValid) return 'present'
-      return !restores && wasReference(child, declared) ? 'dropped' : 'missing'
+      return !isInStep && wasReference(child, declared) ? 'dropped' : 'missing'
     })
     if (state === 'dropped')
       warnings.push(
         `the reference from (${declared.from.join(', ')}) of '${name}' to '${declared.table}' was dropped; remove it from references, or call addReference()`,
       )
-    if (state === 'missing') await declare(caller, name, declared)
+    if (state === 'missing') await declare(caller, name, declared, isInStep)
   }
   return warnings
 }
 
-function declare(caller: ServiceClient, name: string, declared: DeclaredReference): Promise<void> {
+function declare(caller: ServiceClient, name: string, declared: DeclaredReference, isInStep: boolean): Promise<void> {
   return runAsDeclarer(caller, name, declared, async (call, target) => {
     const child = await describedCollection(call, target)
-    await addReference(call, child, changeOf(child.schema, declared))
+    const change = changeOf(child.schema, declared)
+    if (isInStep) await setProperties(call, child, withOrigin(child, [declared], 'step'))
+    await addReference(call, child, change)
   })
 }
 
