@@ -209,7 +209,7 @@ export type ExplainOptions<Name extends string = string, R = Row> = SearchOption
 
 /** The scalar indexes of a collection. An index is named by its field or JSON path, written as in a filter. */
 export interface Indexes<Name extends string = string, R = Row> {
-  /** With `unique`, also forbids equal rows until `dropIndex`. Rejects with `uniqueViolation` if the collection has some. */
+  /** With `unique`, also forbids equal rows until `dropIndex`. Rejects with `uniqueViolation` if the collection has some. `ignoreCase` and `where` require `unique`. */
   createIndex(
     field: Name | readonly Name[],
     options: UniqueOptions<Name> & { readonly unique?: boolean },
@@ -229,7 +229,7 @@ export interface Indexes<Name extends string = string, R = Row> {
     field: string | readonly string[],
     options: UniqueOptions & { readonly unique?: boolean; readonly permanent?: boolean },
   ): Promise<void>
-  /** Takes the argument of `createIndex`, or a name from `listIndexes`. Has no effect if the index does not exist. */
+  /** Takes the argument of `createIndex`, or a name from `listIndexes`. Has no effect if the index does not exist, but rejects with `parameterInvalid` if another one has its fields, in another order or with other options. */
   dropIndex(field: string | readonly string[]): Promise<void>
   /**
    * The indexed fields and JSON paths, and the compound indexes in the form `(tenant, created)`.

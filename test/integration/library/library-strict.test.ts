@@ -186,19 +186,21 @@ const CASES: Record<string, (db: Database, other: Database, name: string) => Pro
     assert.equal(await other.keys.increment(`${key}\ude00`), 1)
   },
 
-  async 'dropIndex warns of an index that has the fields in another order'(_, other, name) {
+  async 'dropIndex refuses to miss an index that has the fields in another order'(_, other, name) {
     const rows = await other.tables.create(name, {
       ...NEWER,
       indexes: [['email', 'token']],
       unique: [['email', 'secret']],
     })
     for (const second of ['token', 'secret']) {
-      await rows.dropIndex([second, 'email'])
-      assert.match(logged(/dropIndex/).join(), new RegExp(`as \\(email, ${second}\\)$`))
+      await assert.rejects(rows.dropIndex([second, 'email']), {
+        code: 'parameterInvalid',
+        message: new RegExp(`in another order, as \\(email, ${second}\\)$`),
+      })
       await rows.dropIndex(['email', second])
       await rows.dropIndex(['email', second])
-      assert.deepEqual(logged(/dropIndex/), [])
     }
+    assert.deepEqual(await rows.listIndexes(), [])
   },
 }
 

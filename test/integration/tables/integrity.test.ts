@@ -87,13 +87,12 @@ test('a constraint with options replaces a plain one without a gap, and schema c
   await users.dropIndex('email', { permanent: true })
   await db.tables.create('replaced', plain)
   assert.deepEqual(await users.listIndexes(), ['email {"ignoreCase":true,"where":{"deletedAt":null}}'])
+  // The tombstone shows that this call is a repetition.
   await users.dropIndex('email')
-  assert.match(
-    warnings.join('\n'),
-    /dropIndex\(\) dropped nothing: 'replaced' indexes these fields with options/,
-  )
-  await users.dropIndex('email', { ignoreCase: true })
-  assert.match(warnings.at(-1) ?? '', /dropped nothing: .* with other options, as email \{"ignoreCase"/)
+  await assert.rejects(users.dropIndex('email', { ignoreCase: true }), {
+    code: 'parameterInvalid',
+    message: /matches no index: .* with other options, as email \{"ignoreCase"/,
+  })
   await assert.rejects(
     db.tables.alterField('replaced', 'deletedAt', { default: new Date(0), keepNulls: false }),
     /unique constraint/,

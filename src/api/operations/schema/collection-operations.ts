@@ -33,6 +33,7 @@ import {
 } from '../../../state/tables/schema.ts'
 import { idFieldOf, shardKeyOf } from '../../../state/tables/sharding.ts'
 import { isPlainObject } from '../../arguments.ts'
+import { HoldfastError } from '../../holdfast-error.ts'
 import type { Unique } from '../../value-types.ts'
 import { fieldsOf } from '../error-fields.ts'
 import type { ServiceClient } from '../service-client.ts'
@@ -81,7 +82,7 @@ export type CollectionOperations = {
   /** Keeps `create` from restoring the index once it is dropped. */
   retireIndex(name: string, field: Unique): Promise<void>
   listIndexes(name: string): Promise<string[]>
-  dropIndex(name: string, field: Unique): Promise<string | undefined>
+  dropIndex(name: string, field: Unique): Promise<void>
 }
 
 export function collectionOperations(caller: ServiceClient): CollectionOperations {
@@ -109,12 +110,7 @@ export function collectionOperations(caller: ServiceClient): CollectionOperation
           : retireIndex(call, target, field))
       }),
     listIndexes: async (name) => indexedPaths(await caller.run('DescribeIndex', name, describedCollection)),
-    dropIndex: (name, field) =>
-      caller.run('DropIndex', name, (call, target) =>
-        declaresOptions(field)
-          ? removeUnique(call, target, field, 'drop')
-          : dropScalarIndex(call, target, field),
-      ),
+    dropIndex: (name, field) => dropIndex(caller, name, field),
   }
 }
 
@@ -305,6 +301,29 @@ async function ensureIndexes(
 
 function createIndex(caller: ServiceClient, name: string, field: unknown): Promise<void> {
   return caller.run('CreateIndex', name, (call, target) => createScalarIndex(call, target, field))
+}
+
+/**
+ * A call may be repeated, so a missing index is no error. But if the table has another index on the same fields, the caller has
+ * probably meant that one, and would go on without it being dropped. This throws then, unless an earlier call has dropped the
+ * named index permanently, or an earlier attempt of this call may have dropped it.
+ */
+function dropIndex(caller: ServiceClient, name: string, given: Unique): Promise<void> {
+  return caller.run('DropIndex', name, async (call, target) => {
+    const hasOptions = declaresOptions(given)
+    const similar = await (hasOptions ? removeUnique(call, target, given, 'drop') : dropScalarIndex(call, target, given))
+    if (similar === undefined || caller.isRetry) return
+    const table = await describedCollection(call, target)
+    const wasRemoved = hasOptions
+      ? isUniqueRemoved(table, given)
+      : [true, false].some((isUnique) => isRemoved(table, tombstoneOf(table, given, isUnique)))
+    if (wasRemoved) return
+    throw new HoldfastError({
+      code: 'parameterInvalid',
+      message: `dropIndex() matches no index: '${name}' indexes these fields ${hasOptions || similar.endsWith('}') ? 'with other options' : 'in another order'}, as ${similar}`,
+      hint: 'To drop that index, pass this name. listIndexes() returns the names of all.',
+    })
+  })
 }
 
 /** It also needs `Query`, because its error names a duplicate value. */

@@ -24,6 +24,10 @@ export class CallAttempt {
     this.#hasEarlierAttempts = number > 1
   }
 
+  get isRetry(): boolean {
+    return this.#attempt.number > 1
+  }
+
   static fromHeader(metadata: Metadata): CallAttempt | undefined {
     const found = /^(\S+) ([1-9]\d{0,14})$/.exec(metadata(ATTEMPT_HEADER) ?? '')
     return found === null ? undefined : new CallAttempt(found[1] as string, Number(found[2]))
