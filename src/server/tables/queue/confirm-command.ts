@@ -108,20 +108,36 @@ async function onRefused(
 
 /** Answers a frame from the receipts of an earlier attempt, or else runs it again. */
 async function afterConflict(queue: RoundOwner, queued: QueuedFrame, mayBeRetry: boolean): Promise<void> {
-  const { frame, reply } = queued
-  if (mayBeRetry) {
-    const receipts = await Promise.all(
-      frame.shards.map((one) => findReceipt(queue.sources.router, one.shard, one.receipts)),
-    )
-    if (receipts.some((receipt) => receipt !== null))
-      return reply.resolve({ kind: 'repeated', receipts, replies: [] })
-  }
+  const { reply } = queued
+  if (mayBeRetry && (await answerFromReceipts(queue, queued))) return
   // The gateway forwards its next attempt to the new leader.
   if (queue.hasRemoteLeader) return reply.resolve({ kind: 'outdated' })
   if (queued.waitedMs >= CONFLICT_TIMEOUT_MS) throw conflictTimeout()
   queued.refusals += 1
   queued.isStrict = true
   queue.repeat([queued])
+}
+
+/**
+ * Fails a frame whose execution has thrown. If the stored rows are the cause, such as a row that has become too large, an earlier
+ * attempt of the same request may have written them. The frame then gets that attempt's result instead. Never rejects.
+ */
+export async function rejectUnlessApplied(queue: RoundOwner, queued: QueuedFrame, error: unknown): Promise<void> {
+  const { frame, reply } = queued
+  try {
+    if (error instanceof RequestError && frame.keys === null && (await answerFromReceipts(queue, queued))) return
+    reply.reject(error)
+  } catch (cause) {
+    reply.reject(cause)
+  }
+}
+
+/** Returns false if no shard has a receipt of the frame's request. */
+async function answerFromReceipts({ sources }: RoundOwner, { frame, reply }: QueuedFrame): Promise<boolean> {
+  const receipts = await Promise.all(frame.shards.map((one) => findReceipt(sources.router, one.shard, one.receipts)))
+  const isApplied = receipts.some((receipt) => receipt !== null)
+  if (isApplied) reply.resolve({ kind: 'repeated', receipts, replies: [] })
+  return isApplied
 }
 
 /** Gives each frame a command of its own, so that only the one at fault fails. */

@@ -21,7 +21,7 @@ import type { WriteGuards } from '../../../state/tables/shard/guarded-write.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import type { ReadContext } from '../service/call.ts'
 import { readContextOf, ShardAttempt } from '../statements/shard-attempt.ts'
-import { confirmCommand, OWN_ERRORS } from './confirm-command.ts'
+import { confirmCommand, OWN_ERRORS, rejectUnlessApplied } from './confirm-command.ts'
 import { isPlannedFor } from './frame.ts'
 import { LEASE_MS_MAX, leaseFor } from './holds.ts'
 import type { QueuedFrame } from './queued-frame.ts'
@@ -244,7 +244,7 @@ export class Round {
     for (const queued of this.#commands.flat()) {
       // The rows may have caused the error, so it counts only if they were current.
       const isConfirmed = queued.isAlone && (queued.isStrict || !(error instanceof RequestError))
-      if (isOutage || isConfirmed) queued.reply.reject(error)
+      if (isOutage || isConfirmed) void rejectUnlessApplied(this.#queue, queued, error)
       else {
         queued.isStrict ||= queued.isAlone
         queued.isAlone = true

@@ -5,12 +5,12 @@
 
 import { Buffer } from 'node:buffer'
 import { joinObject, splitObject } from '../json-object.ts'
-import { RequestError } from '../request/request-error.ts'
 import type { Field } from '../schema.ts'
 import type { Cell } from '../values/cells.ts'
 import { checkJson } from '../values/json-values.ts'
 import { slotOfField } from '../values/row-block.ts'
 import type { Placement } from './program.ts'
+import { Rejection } from './rejection.ts'
 import type { RowVersion } from './row-version.ts'
 import type { Table } from './table.ts'
 
@@ -36,7 +36,7 @@ export function mergeObjects(field: Field, stored: Cell, given: Cell, position: 
     new Map([stored, given].flatMap((text) => [...splitObject(Buffer.from((text ?? '') as string))])),
   )
   checkJson(field, object, (what) => {
-    throw new RequestError('parameterInvalid', `row ${position}, merged with its stored values: ${what}`)
+    throw new Rejection('parameterInvalid', `row ${position}, merged with its stored values: ${what}`)
   })
   return Buffer.from(object).toString()
 }

@@ -1,7 +1,6 @@
 /** Runs one operation on a draft. An operation that throws has written nothing. */
 
 import { valueTooLong } from '../request/messages.ts'
-import { RequestError } from '../request/request-error.ts'
 import type { Field } from '../schema.ts'
 import type { Task } from '../task.ts'
 import type { Cell, Key } from '../values/cells.ts'
@@ -153,7 +152,7 @@ function* merge(draft: Draft, operation: OperationOf<'merge'>): Task<Effect> {
     const position = positions?.[given.at] ?? given.at
     const stored = present.get(given.keyIn(table)) ?? defaults
     if (stored === defaults && required.length > 0)
-      throw new RequestError(
+      throw new Rejection(
         'parameterInvalid',
         `row ${position} is not in the collection yet, and lacks ${required.join(', ')}: send all fields`,
       )
@@ -195,12 +194,12 @@ function mergeArrays(
   }
   const items = [...(stored ?? []), ...given]
   if (items.length <= maxCapacity) return items
-  throw new RequestError(
+  throw new Rejection(
     'parameterInvalid',
     valueTooLong(
       `field '${name}', row ${position}: the array would have ${items.length} items`,
       'max_capacity',
       maxCapacity,
-    ),
+    ).message,
   )
 }
