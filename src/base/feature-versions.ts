@@ -84,4 +84,7 @@ export const FEATURE_VERSIONS = {
   pipelinedRounds: 12,
   /** The catalog refuses the changes of a superseded attempt, and keeps the receipt of a change that has no effect. */
   attemptFences: 12,
+
+  /** The catalog keeps the receipt of a change that it refuses, with the refusal. */
+  refusalReceipts: 13,
 } as const

@@ -180,14 +180,19 @@ function change(
   const before = workingSet.collections
   const receipt = lookUpChange(view, 'receipt' in wanted ? wanted.receipt : undefined, timeMs)
   if (receipt.kind === 'need') return receipt
-  if (receipt.kind === 'duplicate') return answer({ kind: 'collectionsVersion', version: before.version })
+  if (receipt.kind === 'duplicate')
+    return receipt.refusal ? refused(receipt.refusal) : answer({ kind: 'collectionsVersion', version: before.version })
+  const recorded = (refusal: Refusal): Done<ControlReply> => ({
+    ...refused(refusal),
+    writes: context.machineVersion < FEATURE_VERSIONS.refusalReceipts ? [] : receipt.record(refusal),
+  })
   if (collectionId !== undefined && 'collection' in wanted) {
     const { database, collection } = wanted
     if (collectionNamed(before, database, collection)?.id !== collectionId)
-      return refused(notFound(before, database, collection))
+      return recorded(notFound(before, database, collection))
   }
   const outcome = changeCollections(before, wanted, timeMs)
-  if ('refusal' in outcome) return refused(outcome)
+  if ('refusal' in outcome) return recorded(outcome)
   if (outcome.collections === before)
     return {
       ...answer<ControlReply>(
@@ -196,7 +201,7 @@ function change(
           : { kind: 'collectionsVersion', version: before.version },
       ),
       // A delayed copy of this change would have an effect after a later change, so it needs the receipt too.
-      writes: context.machineVersion < FEATURE_VERSIONS.attemptFences ? [] : receipt.writes,
+      writes: context.machineVersion < FEATURE_VERSIONS.attemptFences ? [] : receipt.record(),
     }
   const after =
     context.machineVersion < FEATURE_VERSIONS.nameChanges
@@ -211,12 +216,12 @@ function change(
     context.machineVersion < FEATURE_VERSIONS.boundGrants
       ? NO_GRANTS
       : followGrants(view, wanted, before, changed)
-  if ('refusal' in grants) return refused(grants)
+  if ('refusal' in grants) return recorded(grants)
   if (grants.kind === 'need') return grants
   const collections = grants.revision === 0 ? changed : { ...changed, accessRevision: grants.revision }
   const exceeded = exceededSize(before, collections)
   if (exceeded !== null)
-    return refused(refuse('limitExceeded', `${exceeded}: drop collections, or shorten their properties`))
+    return recorded(refuse('limitExceeded', `${exceeded}: drop collections, or shorten their properties`))
   const dropped =
     wanted.kind === 'dropCollection' ? collectionNamed(before, wanted.database, wanted.collection) : null
   const snapshots =
@@ -231,7 +236,7 @@ function change(
     ...answer<ControlReply>(
       update === null ? { kind: 'collections', collections } : { kind: 'collectionsUpdate', ...update },
     ),
-    writes: [...writes, ...snapshots, ...grants.writes, ...receipt.writes],
+    writes: [...writes, ...snapshots, ...grants.writes, ...receipt.record()],
     scope: setsScope === true ? String(collections.version) : '',
   }
 }
