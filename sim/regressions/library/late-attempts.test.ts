@@ -155,6 +155,27 @@ test('a node that proposes a change without effect twice does not undo a later c
     await assert.rejects(db.tables.get('rows').insert([{ id: 1 }]), /'a'/)
   }))
 
+for (const [kind, call] of Object.entries({
+  changeSchema: (tables: Tables) => tables.dropField('rows', 'a'),
+  constrain: (tables: Tables) => tables.get('parents').dropIndex('code'),
+}))
+  test(`a delayed copy of a refused ${kind} gets the same refusal`, (t) =>
+    runConnected(SCENARIO, async ({ connect }) => {
+      const db = await connect()
+      const catalog = await createTables(t, db)
+      await db.tables.create('parents', { schema: { code: 'integer?' }, unique: ['code'] })
+      await db.tables.addReference('rows', { ...REFERENCE, to: 'code' })
+      const duplicate = captureChange(t, new RegExp(kind))
+      await assert.rejects(call(db.tables), /first call db.tables.dropReference/)
+      await db.tables.dropReference('rows', REFERENCE)
+
+      const { collections } = await catalog.read()
+      await assert.rejects((await duplicate)(), /first call db.tables.dropReference/)
+      assert.deepEqual((await catalog.read()).collections, collections)
+      await call(db.tables)
+      assert.notDeepEqual((await catalog.read()).collections, collections)
+    }))
+
 test('the Milvus port refuses the change of an attempt whose retry has begun', () =>
   runConnected(SCENARIO, async ({ cluster, connect }) => {
     const { tables } = await connect()

@@ -42,7 +42,7 @@ const ORDERS = {
   validate: {
     status: ['open', 'paid'],
     tags: ['gift', 'rush'],
-    cents: z.string().transform((euros) => 100 * Number(euros)),
+    cents: z.union([z.int(), z.string().transform((euros) => 100 * Number(euros))]),
     address: z.object({ zip: z.string().length(5), since: z.date().optional() }),
   },
 } as const
@@ -66,8 +66,8 @@ const INVALID: readonly (readonly [Values, RegExp])[] = [
   [{ status: 'piad' }, /field 'status' of .+ is invalid: expected one of "open", "paid", not "piad"/],
   // @ts-expect-error The list lacks the item.
   [{ tags: ['gift', 'slow'] }, /not "slow"/],
-  // @ts-expect-error The validator takes a string.
-  [{ cents: 5 }, /field 'cents'/],
+  // @ts-expect-error The validator takes a number or a string.
+  [{ cents: true }, /field 'cents'/],
   [{ address: { zip: '1' } }, /field 'address' of .+ is invalid at zip: /],
 ]
 
@@ -171,9 +171,10 @@ for (const [title, db] of Object.entries({ 'open()': local, 'a strict connect()'
       assert.equal(await orders.count(), 0)
       assert.deepEqual(await orders.insert([given], { returning: ['createdAt', 'updatedAt'] }), [given])
       await assert.rejects(db.tables.get(name).update(['a'], { status: 'piad' }), { fields: ['status'] })
-      // A handle with a schema of its own follows only the rules that it declares.
-      await db.tables.get(name, { id: 'string', schema: ORDERS.schema }).update(['a'], { status: 'piad' })
-      assert.equal((await orders.get(['a']))[0]?.status, 'piad')
+      await assert.rejects(
+        db.tables.get(name, { id: 'string', schema: ORDERS.schema }).update(['a'], { status: 'piad' }),
+        { fields: ['status'] },
+      )
     })
   })
 
@@ -225,33 +226,45 @@ it('invalid rules create nothing', async () => {
   assert(!(await local.tables.list()).includes('invalid'))
 })
 
-it('a migration does not convert a stored value twice', async () => {
-  const options = {
-    schema: { cents: 'integer', email: 'string' },
-    validate: { cents: z.number().transform((euros) => 100 * euros), email: z.string().toLowerCase() },
-  } as const
-  const name = newName()
-  const table = await local.tables.create(name, options)
-  await local.tables.get(name, { schema: options.schema }).insert([{ id: 1, cents: 300, email: 'A' }])
-  const refusal = { fields: ['cents'], message: /would convert again/ }
-  await assert.rejects(
-    local.tables.rebuild(name, options, (row: RowOf<typeof options>) => row, KEYED),
-    refusal,
-  )
-  await assert.rejects(
-    migrateAlone(local, name, ({ backfill }) => backfill(table, (row) => row)),
-    refusal,
-  )
-  await local.migrate([
-    { name, run: ({ backfill }) => backfill(table, (row) => Object.assign(row, { cents: 4 })) },
-  ])
-  assert.deepEqual(await table.get([1]), [{ id: 1, cents: 400, email: 'a' }])
+const hash = (text: string): string => `hash of ${text}`
+for (const [what, type, rule, value] of [
+  ['hashes a text', 'string', z.string().transform(hash), 'secret'],
+  ['hashes a short text', 'string', z.string().max(8).transform(hash), 'secret'],
+  ['hashes a part of JSON', 'json', z.object({ secret: z.string().transform(hash) }), { secret: 'f00d' }],
+  ['converts a unit', 'integer', z.number().transform((euros) => 100 * euros), 3],
+  ['parses a text', 'integer', z.string().transform(Number), '42'],
+] as const)
+  it(`every write refuses a validator that ${what}`, async () => {
+    const [name, schema] = [newName(), { status: 'string?', value: `${type}?` }]
+    const options = { id: 'string', schema, defaults: { id: randomUUID }, validate: { value: rule } } as never
+    const table = (await local.tables.create(name, options)) as never as Orders
+    const before = await table.insert([{ status: 'open' }], { returning: true })
+    const refusal = { code: 'parameterInvalid', fields: ['value'], message: /its own output/ }
+    for (const write of [...Object.values(INSERTS), ...Object.values(UPDATES)])
+      await assert.rejects(write(local, table, { value } as never), refusal)
+    await assert.rejects(
+      local.tables.rebuild(name, options, (() => ({ value })) as never, KEYED),
+      refusal,
+    )
+    assert.deepEqual(await table.query({ limit: 9 }), before)
+  })
+
+it('a row whose validators normalize its values can be read and written back', async () => {
+  const table = await local.tables.create(newName(), {
+    schema: { email: 'string', age: 'integer', at: 'date', meta: 'json', note: 'string?' },
+    validate: {
+      email: z.string().trim().toLowerCase(),
+      age: z.coerce.number(),
+      at: z.coerce.date(),
+      meta: z.object({ tags: z.array(z.string()).default([]) }),
+      note: z.string().transform((text) => text || null),
+    },
+  })
+  await table.insert([{ id: 1, email: ' Ada@X ', age: '36', at: '2026-01-05', meta: {}, note: '' }])
+  const row = { id: 1, email: 'ada@x', age: 36, at: new Date('2026-01-05'), meta: { tags: [] }, note: null }
+  assert.deepEqual(await table.upsert(await table.get([1]), { returning: true }), [row])
 })
 
-const hashed = z
-  .string()
-  .max(8)
-  .transform((text) => `hash of ${text}`)
 const ZIP = z.object({ zip: z.string().length(5).toUpperCase() })
 for (const [what, type, rule, value, change, expected] of [
   ['keeps other JSON keys', 'json', ZIP, { zip: '12345', city: 'Ulm' }, (row: Row) => row, null],
@@ -264,30 +277,11 @@ for (const [what, type, rule, value, change, expected] of [
     (row: Row) => row,
     /would remove/,
   ],
-  [
-    'refuses a bounded conversion',
-    'integer',
-    z
-      .number()
-      .max(10_000)
-      .transform((n) => 100 * n),
-    500,
-    (row: Row) => row,
-    /convert again/,
-  ],
-  [
-    'refuses a hash inside edited JSON',
-    'json',
-    z.object({ secret: hashed, n: z.number() }),
-    { secret: 'f00d', n: 1 },
-    (row: Row) => ({ value: { ...(row['value'] as Row), n: 2 } }),
-    /convert again/,
-  ],
 ] as const)
   it(`a migration ${what}`, async () => {
     const [name, options] = [newName(), { schema: { value: type }, validate: { value: rule } } as never]
     const table = await local.tables.create(name, options)
-    const raw = local.tables.get(name, { schema: { value: type } })
+    const raw = remote.tables.get(name, { schema: { value: type } })
     await raw.insert([{ id: 1, value } as never])
     for (const call of [
       () => local.tables.rebuild(name, options, change as never, KEYED),
@@ -297,26 +291,6 @@ for (const [what, type, rule, value, change, expected] of [
       assert.deepEqual(await raw.get([1]), [{ id: 1, value }])
     }
   })
-
-it('a rebuild does not hash a renamed hash, but converts a value of another type', async () => {
-  const old = await local.tables.create(newName(), { schema: { secret: 'string' } })
-  await old.insert([{ id: 1, secret: '42' }])
-  const settings = { ...KEYED, allowLoss: ['field secret'] }
-  const move = (row: { secret: string }) => ({ moved: row.secret })
-  await assert.rejects(
-    local.tables.rebuild(
-      old.name,
-      { schema: { moved: 'string' }, validate: { moved: hashed } },
-      move,
-      settings,
-    ),
-    /convert again/,
-  )
-  const options = { schema: { moved: 'integer' }, validate: { moved: z.string().transform(Number) } } as const
-  assert.deepEqual(await (await local.tables.rebuild(old.name, options, move, settings)).get([1]), [
-    { id: 1, moved: 42 },
-  ])
-})
 
 it('a copy or Proxy of a handle has its rules', async () => {
   const orders = await local.tables.create(newName(), ORDERS)
