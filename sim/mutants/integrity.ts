@@ -40,11 +40,31 @@ export const INTEGRITY_MUTANTS: readonly Mutant[] = [
     source: 'a shard refuses a delete that was planned before the table had children',
     edits: [edit('src/state/tables/shard/guarded-write.ts', ' || fence.coversDeletes', '')],
   },
+  {
+    name: 'integrity-action-before-validation',
+    source: 'a reference restricts deletes until it is validated',
+    isDirectedOnly: true,
+    edits: [edit(KEEPER, 'rule.id === id && !rule.isValid', 'rule.id === id && false')],
+  },
+  {
+    name: 'integrity-refusal-unrecorded',
+    source: 'a delayed copy of a refused change does not drop a constraint or a field',
+    isDirectedOnly: true,
+    edits: [edit('src/state/machines/control-machine.ts', 'receipt.record(refusal)', '[]')],
+  },
 ]
 
 export const INTEGRITY_TESTS: Readonly<Record<string, DirectedTest>> = {
   'integrity-fence-admits-deletes': {
     file: 'sim/regressions/library/references.test.ts',
     title: 'a delete that was planned before its reference is planned again',
+  },
+  'integrity-action-before-validation': {
+    file: 'sim/regressions/library/declared-rules.test.ts',
+    title: 'restricts until it is validated',
+  },
+  'integrity-refusal-unrecorded': {
+    file: 'sim/regressions/library/late-attempts.test.ts',
+    title: 'a delayed copy of a refused',
   },
 }

@@ -27,7 +27,7 @@ import {
 } from '../../state/tables/sharding.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { hasCode } from '../queues/queue-calls.ts'
-import { declaredFields } from '../tables/collections.ts'
+import { declaredFields, withDeclaration } from '../tables/collections.ts'
 import { WHOLE_ROWS } from '../tables/row-changes.ts'
 import { historyOf } from '../tables/table-history.ts'
 import { type Journal, keyInBucket, type MigratedDatabase, type Position, START } from './journal.ts'
@@ -117,7 +117,8 @@ async function backfill(
     entry.selects ??= fixed.some(([field]) => entry.sample?.fields.includes(field)) ? selects : ''
   const isResumed = entry.selects !== undefined
   const request = {
-    handle,
+    // The batches run outside the step's context, but may prepare the rows for a constraint that the handle already declares.
+    handle: withDeclaration({ name } as Collection, { ...declaredFields(handle), constraints: undefined }),
     change,
     conditions,
     fixed,
