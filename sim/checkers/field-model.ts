@@ -24,8 +24,10 @@ export type FieldTable = {
   readonly planned: Readonly<Record<number, Cells>>
 }
 
+type Write = 'insert' | 'upsert' | 'update'
+
 export type FieldStep =
-  | { readonly kind: 'plan'; readonly serial: number; readonly cells: Cells; readonly isPartial: boolean }
+  | { readonly kind: 'plan'; readonly serial: number; readonly cells: Cells; readonly write: Write }
   | { readonly kind: 'apply'; readonly serial: number; readonly id: number; readonly isPartial: boolean }
   | { readonly kind: 'get'; readonly id: number }
   | { readonly kind: 'dump' }
@@ -47,7 +49,7 @@ export function stepFields(state: FieldTable, step: FieldStep, output: unknown):
     isDeepStrictEqual(result, output) ? next : null
   switch (step.kind) {
     case 'plan': {
-      const cells = validated(fields, step.cells, step.isPartial)
+      const cells = validated(fields, step.cells, step.write)
       return cells === null
         ? returning(false)
         : returning(true, { ...state, planned: { ...state.planned, [step.serial]: cells } })
@@ -114,11 +116,12 @@ function changeField(
 }
 
 /** Null if the write is refused. */
-function validated(fields: readonly FieldState[], given: Cells, isPartial: boolean): Cells | null {
+function validated(fields: readonly FieldState[], given: Cells, write: Write): Cells | null {
   const cells: Record<number, Cell> = {}
   for (const [at, { nulls, fallback = null, isDropped }] of fields.entries()) {
     const value = given[at]
-    if (value === undefined && isPartial) continue
+    if (value === undefined && write === 'update') continue
+    if (value === null && nulls !== 'accepted' && write !== 'insert') return null
     const cell = value === null && nulls === 'accepted' ? null : (value ?? fallback)
     if (cell === null ? nulls !== 'accepted' : isDropped) return null
     cells[at] = cell

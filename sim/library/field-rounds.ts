@@ -164,10 +164,8 @@ export class FieldRounds {
     const result = await random
       .pick(isPartial ? updates : puts)()
       .catch(nullIfInvalid)
-    const plan = [
-      { kind: 'plan', serial, cells: Object.fromEntries(drawn), isPartial },
-      result !== null,
-    ] as const
+    const write = isPartial ? 'update' : isUpsert ? 'upsert' : 'insert'
+    const plan = [{ kind: 'plan', serial, cells: Object.fromEntries(drawn), write }, result !== null] as const
     return result === null
       ? [plan]
       : [plan, [{ kind: 'apply', serial, id, isPartial }, isPartial ? result : 1]]
