@@ -5,7 +5,15 @@
  * Failure model: a table that lacks a required field or has an unusable type is refused, and left unchanged.
  */
 // oxlint-disable no-restricted-globals -- Converts stored times, and reads no clock.
-import type { Collection, Database, FieldType, Row, Transaction, TransactionCollection, TypedOptions } from '../connect.ts'
+import type {
+  Collection,
+  Database,
+  FieldType,
+  Row,
+  Transaction,
+  TransactionCollection,
+  TypedOptions,
+} from '../connect.ts'
 import type { AuthTable } from './auth-tables.ts'
 import { create, once } from './create-once.ts'
 
@@ -68,7 +76,8 @@ async function createModel(db: Database, name: string, options: TypedOptions): P
   })
   return create(db, name, { ...options, references }).catch((error: unknown) => {
     // One of them was still being validated, and that has failed here too. It must not stop sign-ins.
-    if (references.length === 0 || !VALIDATION_ERRORS.includes((error as { code?: unknown }).code)) throw error
+    if (references.length === 0 || !VALIDATION_ERRORS.includes((error as { code?: unknown }).code))
+      throw error
     return create(db, name, options)
   })
 }

@@ -10,7 +10,14 @@
 import { Buffer } from 'node:buffer'
 import type { Column, Rows } from '../state/tables/column.ts'
 import { RequestError } from '../state/tables/request/request-error.ts'
-import { acceptsNull, DYNAMIC_FIELD_NAME, type Field, fieldNamed, isVector, type Schema } from '../state/tables/schema.ts'
+import {
+  acceptsNull,
+  DYNAMIC_FIELD_NAME,
+  type Field,
+  fieldNamed,
+  isVector,
+  type Schema,
+} from '../state/tables/schema.ts'
 import {
   assembleRows,
   invalidField,
@@ -93,7 +100,8 @@ function decodeColumn(
     )
   if (validCount === count) return values
   // Milvus documents that the default of a nullable field replaces every null, so only a required field refuses one.
-  if (isPartial && !acceptsNull(field) && field.defaultValue !== null) throw nullInUpdate(field, valid.indexOf(0))
+  if (isPartial && !acceptsNull(field) && field.defaultValue !== null)
+    throw nullInUpdate(field, valid.indexOf(0))
   return withNullRows(field, values, valid)
 }
 

@@ -168,7 +168,9 @@ const REFUSED: Readonly<Record<string, readonly [Change, Reference?]>> = {
         delete_keys: [],
       }),
   ],
-  'a default that fills nulls': [({ db }) => db.tables.alterField('comments', 'postId', { default: 9, keepNulls: false })],
+  'a default that fills nulls': [
+    ({ db }) => db.tables.alterField('comments', 'postId', { default: 9, keepNulls: false }),
+  ],
   'a drop of from': [({ db }) => db.tables.dropField('comments', 'postId')],
   'a drop of to': [({ db }) => db.tables.dropField('posts', 'slug'), BY_SLUG],
   'a drop of the unique constraint': [({ db }) => db.tables.get('posts').dropIndex('slug'), BY_SLUG],

@@ -263,23 +263,26 @@ scenario('each tenant of sharded tables has its own parents', async ({ db }) => 
   assert.deepEqual(await valuesIn(db.tables.get('comments'), 'tenant'), ['b'])
 })
 
-scenario('a delete by filter and its cascade see the earlier changes of their commit', async ({ db, blog }) => {
-  const { posts, comments } = await blog('cascade')
-  const unliked = { where: { likes: null } }
-  await db
-    .atomic()
-    .upsertRows(posts, [{ id: 1, likes: 1 }])
-    .deleteManyRows(posts, unliked)
-    .commit()
-  assert.deepEqual([await valuesIn(posts), await valuesIn(comments)], [[1], [10]])
+scenario(
+  'a delete by filter and its cascade see the earlier changes of their commit',
+  async ({ db, blog }) => {
+    const { posts, comments } = await blog('cascade')
+    const unliked = { where: { likes: null } }
+    await db
+      .atomic()
+      .upsertRows(posts, [{ id: 1, likes: 1 }])
+      .deleteManyRows(posts, unliked)
+      .commit()
+    assert.deepEqual([await valuesIn(posts), await valuesIn(comments)], [[1], [10]])
 
-  await db
-    .atomic()
-    .insertRows(posts, [{ id: 3 }, { id: 4, likes: 4 }])
-    .insertRows(comments, [{ id: 11, postId: 1 }])
-    .updateRows(comments, [10], { postId: 4 })
-    .deleteManyRows(posts, { where: { or: [{ likes: 1 }, { likes: null }] } })
-    .insertRows(posts, [{ id: 5 }])
-    .commit()
-  assert.deepEqual([await valuesIn(posts), await valuesIn(comments, 'postId')], [[4, 5], [4]])
-})
+    await db
+      .atomic()
+      .insertRows(posts, [{ id: 3 }, { id: 4, likes: 4 }])
+      .insertRows(comments, [{ id: 11, postId: 1 }])
+      .updateRows(comments, [10], { postId: 4 })
+      .deleteManyRows(posts, { where: { or: [{ likes: 1 }, { likes: null }] } })
+      .insertRows(posts, [{ id: 5 }])
+      .commit()
+    assert.deepEqual([await valuesIn(posts), await valuesIn(comments, 'postId')], [[4, 5], [4]])
+  },
+)

@@ -66,5 +66,8 @@ function withRules(own: Declaration, named: FieldRules): Declaration {
   const { fields, strictFields, rules } = own
   if (strictFields === null) return { ...own, rules: named }
   if (!named.addsTo(rules, strictFields)) return own
-  return { ...own, rules: new FieldRules({}, fields, strictFields, rules === null ? [named] : [named, rules]) }
+  return {
+    ...own,
+    rules: new FieldRules({}, fields, strictFields, rules === null ? [named] : [named, rules]),
+  }
 }

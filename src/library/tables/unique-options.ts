@@ -32,7 +32,10 @@ export function declaredUnique({ unique }: HandleOptions): DeclaredUnique[] | un
  * The tests that a row must pass to be the one that its values in `names` identify. Empty unless the declared constraint on those
  * fields has `where`.
  */
-export function coveringTests(unique: readonly DeclaredUnique[] | undefined, names: readonly string[]): Where[] {
+export function coveringTests(
+  unique: readonly DeclaredUnique[] | undefined,
+  names: readonly string[],
+): Where[] {
   const rule = identifyingRule(
     (unique ?? []).filter(
       ({ fields }) => fields.length === names.length && names.every((name) => fields.includes(name)),

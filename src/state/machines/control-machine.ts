@@ -181,7 +181,9 @@ function change(
   const receipt = lookUpChange(view, 'receipt' in wanted ? wanted.receipt : undefined, timeMs)
   if (receipt.kind === 'need') return receipt
   if (receipt.kind === 'duplicate')
-    return receipt.refusal ? refused(receipt.refusal) : answer({ kind: 'collectionsVersion', version: before.version })
+    return receipt.refusal
+      ? refused(receipt.refusal)
+      : answer({ kind: 'collectionsVersion', version: before.version })
   const recorded = (refusal: Refusal): Done<ControlReply> => ({
     ...refused(refusal),
     writes: context.machineVersion < FEATURE_VERSIONS.refusalReceipts ? [] : receipt.record(refusal),

@@ -5,7 +5,15 @@
 import { IMPOSSIBLE_IDS } from '../../../sim/library/row-rounds.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import { type Id, increment, type Row } from '../../../src/index.ts'
-import { fieldsOf, ILL_FORMED, NULLS_TAKE_DEFAULT, type Table, TENANTS, UNIQUE_FIELDS, VALUES } from './statement-tables.ts'
+import {
+  fieldsOf,
+  ILL_FORMED,
+  NULLS_TAKE_DEFAULT,
+  type Table,
+  TENANTS,
+  UNIQUE_FIELDS,
+  VALUES,
+} from './statement-tables.ts'
 
 const READS = ['get', 'get', 'getBy', 'query', 'query', 'count'] as const
 const WRITES = ['insert', 'insert', 'upsert', 'upsert', 'update', 'update', 'update', 'delete'] as const
@@ -425,13 +433,15 @@ export class StatementGenerator {
 
 /** Release 0.12 runs a commit's deletes by filter before its other changes, so only this order gives equal results. */
 function deletesByConditionFirst(left: Statement, right: Statement): number {
-  const rankOf = ({ method, args }: Statement): number => Number(method !== 'delete' || Array.isArray(args[0]))
+  const rankOf = ({ method, args }: Statement): number =>
+    Number(method !== 'delete' || Array.isArray(args[0]))
   return rankOf(left) - rankOf(right)
 }
 
 /** Release 0.12 replaces these nulls with the field's default. This build refuses them in an update or upsert. */
 function omitRefusedNulls({ name }: Table, values: Row): void {
-  for (const field of NULLS_TAKE_DEFAULT[name] ?? []) if (values[field] === null) Reflect.deleteProperty(values, field)
+  for (const field of NULLS_TAKE_DEFAULT[name] ?? [])
+    if (values[field] === null) Reflect.deleteProperty(values, field)
 }
 
 function isOptional(table: Table, field: string): boolean {

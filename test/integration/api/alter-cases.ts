@@ -162,7 +162,10 @@ export const ALTER_CASES: Cases = {
     } as const
     const old = await tables.create('al_dropped', options)
     await old.insert([{ id: 1, email: 'a', fax: '1' }])
-    await assert.rejects(tables.alterField(old.name, 'fax', { default: '', keepNulls: false }), invalid(/unique/))
+    await assert.rejects(
+      tables.alterField(old.name, 'fax', { default: '', keepNulls: false }),
+      invalid(/unique/),
+    )
     await old.dropIndex('email')
     await tables.create(old.name, options)
     await assert.rejects(old.insert([{ id: 2, email: 'a' }]), { code: 'uniqueViolation' })

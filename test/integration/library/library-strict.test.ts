@@ -7,11 +7,10 @@ import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { after, describe, it } from 'node:test'
 import { checkOptions } from '../../../src/api/arguments.ts'
-import { connect, type Database, increment, type LogEntry, open } from '../../../src/index.ts'
+import { connect, type Database, increment, open } from '../../../src/index.ts'
 
 const dataDir = mkdtempSync(join(tmpdir(), 'holdfast-strict-'))
-const warnings: string[] = []
-const onLog = ({ message }: LogEntry): void => void warnings.push(message)
+const onLog = (): void => {}
 const embedded = (): Promise<Database> => open({ dataDir, listen: { redis: 0 }, onLog })
 const local = [await embedded(), await embedded()] as const
 const url = `holdfast://127.0.0.1:${local[0].endpoints.redis?.port}`
@@ -22,7 +21,6 @@ after(async () => {
 })
 
 const invalid = (message: RegExp): object => ({ code: 'parameterInvalid', message })
-const logged = (pattern: RegExp): string[] => warnings.splice(0).filter((message) => pattern.test(message))
 const OLDER = { schema: { email: 'string', token: 'string?' } } as const
 const NEWER = { schema: { ...OLDER.schema, secret: 'integer?' } } as const
 

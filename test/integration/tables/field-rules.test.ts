@@ -242,10 +242,7 @@ for (const [what, type, rule, value] of [
     const refusal = { code: 'parameterInvalid', fields: ['value'], message: /its own output/ }
     for (const write of [...Object.values(INSERTS), ...Object.values(UPDATES)])
       await assert.rejects(write(local, table, { value } as never), refusal)
-    await assert.rejects(
-      local.tables.rebuild(name, options, (() => ({ value })) as never, KEYED),
-      refusal,
-    )
+    await assert.rejects(local.tables.rebuild(name, options, (() => ({ value })) as never, KEYED), refusal)
     assert.deepEqual(await table.query({ limit: 9 }), before)
   })
 

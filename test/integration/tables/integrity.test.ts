@@ -4,8 +4,7 @@ import { after, test } from 'node:test'
 import { increment, open, type TableOptions } from '../../../src/index.ts'
 import { migrateAlone } from '../api/migrate-alone.ts'
 
-const warnings: string[] = []
-const db = await open({ dataDir: ':memory:', onLog: ({ message }) => void warnings.push(message) })
+const db = await open({ dataDir: ':memory:', onLog: () => {} })
 after(() => db.close())
 
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at)

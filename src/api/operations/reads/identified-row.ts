@@ -24,14 +24,17 @@ export function identifyRow<Query extends IdentifyingQuery>(collection: Collecti
   const ids = values.map(([name]) => fieldNamed(collection.schema, name)?.id ?? -1)
   const rule = identifyingRule(
     unique.filter(
-      ({ fields, isValid }) => isValid && fields.length === ids.length && fields.every((id) => ids.includes(id)),
+      ({ fields, isValid }) =>
+        isValid && fields.length === ids.length && fields.every((id) => ids.includes(id)),
     ),
   )
   if (rule === undefined || !hasOptions(rule)) return query
   const equalities = values.map(([name, eq], at) => ({
     [name]: rule.folded?.includes(ids[at] as number) ? { eq, ignoreCase: true } : eq,
   }))
-  const tests = (rule.where ?? []).map((test) => conditionOf(fieldWithId(collection, test.field) as Field, test))
+  const tests = (rule.where ?? []).map((test) =>
+    conditionOf(fieldWithId(collection, test.field) as Field, test),
+  )
   return { ...query, where: { and: [...equalities, ...tests] } as Where }
 }
 

@@ -47,7 +47,13 @@ import {
 import { addOptionalVector, applySettings } from './collection-settings.ts'
 import { withOrigin } from './former-settings.ts'
 import { mismatchError, reconcileFields } from './reconcile-fields.ts'
-import { bindReferencesTo, changeOf, ensureReferences, reportUndeclared, runAsDeclarer } from './reference-operations.ts'
+import {
+  bindReferencesTo,
+  changeOf,
+  ensureReferences,
+  reportUndeclared,
+  runAsDeclarer,
+} from './reference-operations.ts'
 import {
   createScalarIndex,
   dropScalarIndex,
@@ -132,7 +138,10 @@ async function create(
     const table = await describedCollection(call, target)
     requireDefinition(name, table, definition)
     // A step describes the table as it was at the time.
-    return [table, isInStep ? [] : reportUndeclared(call.catalog.known, table, definition.declaredReferences)] as const
+    return [
+      table,
+      isInStep ? [] : reportUndeclared(call.catalog.known, table, definition.declaredReferences),
+    ] as const
   })
   const found = await addOptionalVector(caller, name, existing, definition)
   requireVector(name, found, definition)
@@ -311,7 +320,9 @@ function createIndex(caller: ServiceClient, name: string, field: unknown): Promi
 function dropIndex(caller: ServiceClient, name: string, given: Unique): Promise<void> {
   return caller.run('DropIndex', name, async (call, target) => {
     const hasOptions = declaresOptions(given)
-    const similar = await (hasOptions ? removeUnique(call, target, given, 'drop') : dropScalarIndex(call, target, given))
+    const similar = await (hasOptions
+      ? removeUnique(call, target, given, 'drop')
+      : dropScalarIndex(call, target, given))
     if (similar === undefined || caller.isRetry) return
     const table = await describedCollection(call, target)
     const wasRemoved = hasOptions

@@ -11,13 +11,20 @@ import { wasReference } from './former-settings.ts'
 import { parseReference, storedReference } from './reference-operations.ts'
 import { isUniqueRemoved, parseUnique, readsDroppedField } from './unique-constraints.ts'
 
-export type DeclaredConstraints = { readonly unique: readonly unknown[]; readonly references: readonly unknown[] }
+export type DeclaredConstraints = {
+  readonly unique: readonly unknown[]
+  readonly references: readonly unknown[]
+}
 
 /**
  * Throws if the table lacks a declared rule. A rule that is still being validated counts, because new writes obey it. So does one
  * that a migration has dropped, so that the previous deployment of an application keeps working.
  */
-export function requireConstraints(catalog: Collections, table: Collection, declared: DeclaredConstraints): void {
+export function requireConstraints(
+  catalog: Collections,
+  table: Collection,
+  declared: DeclaredConstraints,
+): void {
   const { name, schema } = table
   if (!Array.isArray(declared?.unique) || !Array.isArray(declared.references))
     throw invalidArgument('unique and references must be arrays')

@@ -84,9 +84,14 @@ export function withOrigin(
 }
 
 /** Undefined for a reference that was added later and outside a step, or by a release up to 0.12. */
-export function originOf({ schema, properties }: Collection, reference: DeclaredReference): ReferenceOrigin | undefined {
+export function originOf(
+  { schema, properties }: Collection,
+  reference: DeclaredReference,
+): ReferenceOrigin | undefined {
   const digest = originDigest(schema, reference)
-  return (['step', 'creation'] as const).find((origin) => listOf(properties, ORIGINS[origin]).includes(digest))
+  return (['step', 'creation'] as const).find((origin) =>
+    listOf(properties, ORIGINS[origin]).includes(digest),
+  )
 }
 
 /** Omits the parent's name, because a reference follows its parent through a rename. */

@@ -50,7 +50,8 @@ export type ReferenceOperations = {
 
 export function referenceOperations(caller: ServiceClient): ReferenceOperations {
   return {
-    addReference: async (name, given, isInStep) => declare(caller, name, parseReference(given), isInStep === true),
+    addReference: async (name, given, isInStep) =>
+      declare(caller, name, parseReference(given), isInStep === true),
     async dropReference(name, given, isPermanent) {
       const declared = parseReference(given)
       await caller.run('DropIndex', name, async (call, target) => {
@@ -160,7 +161,12 @@ export async function ensureReferences(
   return warnings
 }
 
-function declare(caller: ServiceClient, name: string, declared: DeclaredReference, isInStep: boolean): Promise<void> {
+function declare(
+  caller: ServiceClient,
+  name: string,
+  declared: DeclaredReference,
+  isInStep: boolean,
+): Promise<void> {
   return runAsDeclarer(caller, name, declared, async (call, target) => {
     const child = await describedCollection(call, target)
     const change = changeOf(child.schema, declared)

@@ -122,10 +122,15 @@ async function afterConflict(queue: RoundOwner, queued: QueuedFrame, mayBeRetry:
  * Fails a frame whose execution has thrown. If the stored rows are the cause, such as a row that has become too large, an earlier
  * attempt of the same request may have written them. The frame then gets that attempt's result instead. Never rejects.
  */
-export async function rejectUnlessApplied(queue: RoundOwner, queued: QueuedFrame, error: unknown): Promise<void> {
+export async function rejectUnlessApplied(
+  queue: RoundOwner,
+  queued: QueuedFrame,
+  error: unknown,
+): Promise<void> {
   const { frame, reply } = queued
   try {
-    if (error instanceof RequestError && frame.keys === null && (await answerFromReceipts(queue, queued))) return
+    if (error instanceof RequestError && frame.keys === null && (await answerFromReceipts(queue, queued)))
+      return
     reply.reject(error)
   } catch (cause) {
     reply.reject(cause)
@@ -134,7 +139,9 @@ export async function rejectUnlessApplied(queue: RoundOwner, queued: QueuedFrame
 
 /** Returns false if no shard has a receipt of the frame's request. */
 async function answerFromReceipts({ sources }: RoundOwner, { frame, reply }: QueuedFrame): Promise<boolean> {
-  const receipts = await Promise.all(frame.shards.map((one) => findReceipt(sources.router, one.shard, one.receipts)))
+  const receipts = await Promise.all(
+    frame.shards.map((one) => findReceipt(sources.router, one.shard, one.receipts)),
+  )
   const isApplied = receipts.some((receipt) => receipt !== null)
   if (isApplied) reply.resolve({ kind: 'repeated', receipts, replies: [] })
   return isApplied

@@ -58,7 +58,9 @@ export async function requireField(call: Call, found: Collection, field: Field):
       `cannot make field '${field.name}' of collection '${found.name}' required: ${reason}`,
     )
   const advice =
-    field.backfill === undefined ? 'pass a default in the same call, or update those rows' : 'update those rows'
+    field.backfill === undefined
+      ? 'pass a default in the same call, or update those rows'
+      : 'update those rows'
   const withNulls = (count: number): RequestError => refusal(`it is null in ${count} of the rows; ${advice}`)
   const isNull = `${field.name} is null`
   // Check first, so that a call which is bound to fail refuses no writes meanwhile.

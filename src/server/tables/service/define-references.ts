@@ -180,7 +180,11 @@ async function declare(call: Call, child: Collection, change: AddReference): Pro
  * A rule that waits for its parent refuses every row with a value in `from`. This throws if no table could end that wait. The state
  * machine compares the rule with a parent that exists.
  */
-function requirePossibleParent(catalog: Collections, child: Collection, { from, table, to }: AddReference): void {
+function requirePossibleParent(
+  catalog: Collections,
+  child: Collection,
+  { from, table, to }: AddReference,
+): void {
   if (collectionNamed(catalog, child.database, table) !== null) return
   checkName('table', table, 'parameterInvalid')
   for (const name of to ?? []) checkName('field', name, 'parameterInvalid', FIELD_NAME)
@@ -190,11 +194,17 @@ function requirePossibleParent(catalog: Collections, child: Collection, { from, 
   }
   const shardKey = shardKeyOf(child.schema)
   if (from.length > INDEX_COLUMNS_MAX) refuse(`a reference has at most ${INDEX_COLUMNS_MAX} fields`)
-  if (to !== undefined && from.length !== to.length) refuse(`from needs one field for each of (${to.join(', ')})`)
+  if (to !== undefined && from.length !== to.length)
+    refuse(`from needs one field for each of (${to.join(', ')})`)
   if (shardKey !== null && !from.includes(shardKey.id))
     refuse(`the tables cannot share a transaction unless from has the shard key '${shardKey.name}'`)
-  if (to === undefined && (from.length > (shardKey === null ? 1 : 2) || (shardKey && from[0] !== shardKey.id)))
-    refuse("from must match that table's key, which is id, after the shard key if it has one; or name other fields in to")
+  if (
+    to === undefined &&
+    (from.length > (shardKey === null ? 1 : 2) || (shardKey && from[0] !== shardKey.id))
+  )
+    refuse(
+      "from must match that table's key, which is id, after the shard key if it has one; or name other fields in to",
+    )
 }
 
 /** A concurrent `create()` lists its table before it loads it and adds its unique constraints. Returns a catalog after those steps. */

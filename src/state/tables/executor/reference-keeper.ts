@@ -164,7 +164,9 @@ export class ReferenceKeeper {
       const [orphan] = versionsOf(found)
       if (orphan === undefined) continue
       const values = describe(parent.table, referrer.to, linksOf(table, [orphan], referrer.from)[0] as Link)
-      const note = this.#isPending(referrer, parent) ? ', or repeat the call once create() or addReference() has validated the reference' : ''
+      const note = this.#isPending(referrer, parent)
+        ? ', or repeat the call once create() or addReference() has validated the reference'
+        : ''
       throw violation(
         table,
         referrer.from,
