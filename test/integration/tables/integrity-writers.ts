@@ -31,6 +31,8 @@ export type WriterName = keyof ReturnType<typeof writersOf>
 
 export function writersOf(clients: Clients) {
   const { db, handleOf, isSharded } = clients
+  // A tenant keeps its record of a step's transaction when the journal is dropped, so each step needs a name of its own.
+  let steps = 0
   // A sharded table stores its key in a field that Milvus clients and files cannot write.
   const forMilvus = ({ milvus }: Call): boolean => milvus !== undefined && (!isSharded || 'filter' in milvus)
   const inTransaction = (tableOf: (table: string) => Collection | string): Writer => ({
@@ -56,7 +58,7 @@ export function writersOf(clients: Clients) {
       hasReads: true,
       async send(calls, tenant) {
         let results: unknown[] = []
-        await migrateAlone(db, 'write', ({ transaction }) =>
+        await migrateAlone(db, `write ${steps++}`, ({ transaction }) =>
           transaction(
             async (tx) => void (results = await runAll(calls, (table) => tx.table(handleOf(table)))),
             isSharded ? { tenant } : {},
