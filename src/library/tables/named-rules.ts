@@ -26,7 +26,7 @@ export class NamedRules {
    */
   declare(name: string, { fields, names, rules }: Declaration, isComplete: boolean): void {
     if (rules === null || currentStep() !== undefined) return
-    const own = { fields, names, rules, followed: new WeakMap() }
+    const own: Named = { fields, names, rules, followed: new WeakMap() }
     const earlier = isComplete ? undefined : this.#byName.get(name)
     this.#byName.set(name, earlier?.rules.addsTo(rules) === true ? combine(earlier, own) : own)
   }

@@ -224,14 +224,7 @@ function change(
   const exceeded = exceededSize(before, collections)
   if (exceeded !== null)
     return recorded(refuse('limitExceeded', `${exceeded}: drop collections, or shorten their properties`))
-  const dropped =
-    wanted.kind === 'dropCollection' ? collectionNamed(before, wanted.database, wanted.collection) : null
-  const snapshots =
-    wanted.kind === 'rebuild' && wanted.step.kind === 'switch'
-      ? writesForRebuild(view, wanted.source, wanted.target)
-      : dropped === null
-        ? []
-        : writesForDrop(view, dropped, timeMs)
+  const snapshots = followSnapshots(view, wanted, before, timeMs)
   if ('kind' in snapshots) return snapshots
   const { writes, update } = writeWorkingSet(workingSet, collections)
   return {
@@ -241,6 +234,20 @@ function change(
     writes: [...writes, ...snapshots, ...grants.writes, ...receipt.record()],
     scope: setsScope === true ? String(collections.version) : '',
   }
+}
+
+/** The writes with which the snapshots of a collection follow its rebuild or its drop. */
+function followSnapshots(
+  view: MachineView,
+  wanted: CollectionsChange,
+  before: Collections,
+  timeMs: number,
+): ReturnType<typeof writesForDrop> {
+  if (wanted.kind === 'rebuild' && wanted.step.kind === 'switch')
+    return writesForRebuild(view, wanted.source, wanted.target)
+  const dropped =
+    wanted.kind === 'dropCollection' ? collectionNamed(before, wanted.database, wanted.collection) : null
+  return dropped === null ? [] : writesForDrop(view, dropped, timeMs)
 }
 
 function followGrants(
