@@ -1,5 +1,5 @@
 /**
- * The gate: everything that `.ci/run` checks for every change. All other tests run before a release.
+ * The gate: everything that `.ci/run` checks for every change. The other tests run before a release, or nightly.
  *
  * The gate is a list, so that it cannot grow unnoticed. It holds the checks that have found faults. Each entry has the seconds that
  * it took in a run of the whole gate on two cores, and gate.test.ts fails if their sum exceeds the budget. To add an entry, take its
@@ -22,6 +22,7 @@ export const CORE_JOBS: Readonly<Record<string, number>> = {
   'dead code': 25,
   // The tools, and whether the generated pages are current.
   '{tools,bench}/**/*.test.ts': 80,
+  'test/integration/manual/site-sidebar.test.ts': 1,
   // A mutant whose source text has changed would otherwise fail hours into a release.
   'sim/mutants/*.test.ts': 3,
 

@@ -18,6 +18,8 @@ const PRODUCT =
   /^(?!.*\.test\.ts$)((src|native|protocols|bin)\/|[^/]+(?<!\.md)$|\.ci\/run$|tools\/(build\.js|prepare\.js|fill-compile-cache\.ts|setup-debian\.sh)$)/
 const SCRIPT = /\.(ts|tsx|js|mjs|cjs|sh|py)$/
 const TEST = /\.(test|spec)\.\w+$/
+/** These files assign tests to suites, so they name tests that they do not run. */
+const TEST_LISTS = ['tools/test-suites.ts', 'tools/ci/gate.ts']
 const COMMENT_LINE = /^\s*(\/\/|\/\*|\*[ /]|# ).*$/gm
 /** A word with a slash or an extension. It ends at a placeholder, so `docs/guide/${name}.md` names the directory. */
 const PATH = /[\w.-]+(\/[\w./-]*|\.\w+)/g
@@ -88,7 +90,7 @@ export class Inputs {
 
   /** The product reads nothing outside itself. The pages that its messages cite are not inputs. */
   #referencesOf(file: string): readonly string[] {
-    if (!SCRIPT.test(file) || PRODUCT.test(file)) return []
+    if (!SCRIPT.test(file) || PRODUCT.test(file) || TEST_LISTS.includes(file)) return []
     return this.#references.getOrInsertComputed(file, () => {
       const directory = path.dirname(file)
       const text = this.#read(file).replace(COMMENT_LINE, '')

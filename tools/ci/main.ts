@@ -4,7 +4,7 @@ import { parseArgs } from 'node:util'
 import { PROJECT_ROOT } from '../source-files.ts'
 import { GATE_SUITES } from './gate.ts'
 import { type Policy, type Report, reportOn } from './report.ts'
-import { readInputs, readResults, readTree } from './results.ts'
+import { RESULTS_DIRECTORY, readInputs, readResults, readTree } from './results.ts'
 import { runSuites } from './run-suites.ts'
 import { isPortable, type Suite } from './suite.ts'
 import { SUITES } from './suites.ts'
@@ -92,6 +92,8 @@ function run(suites: readonly Suite[], policy: Policy): Promise<Report> {
 
 const { values, positionals: names } = parseCommandLine()
 if (values.full && values.nightly) usageError('--full and --nightly exclude each other')
+if (values.full && values.again && names.length === 0)
+  usageError(`--again would restart every stage of --full; name the suites, or delete ${RESULTS_DIRECTORY}`)
 const occasion = values.full ? 'release' : values.nightly ? 'nightly' : undefined
 const selected = names.length > 0 ? [...new Set(names)].map(suiteNamed) : SUITES.filter(isSelected)
 const allowedSkips = (values['allow-skip'] ?? []).map((name) => suiteNamed(name).name)

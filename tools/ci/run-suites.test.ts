@@ -135,6 +135,19 @@ test('a stage starts only the parts that fit into it, and the next stage continu
   assert.equal((await run([suite('fails', 'false'), slow], stage)).hasFailure, true)
 })
 
+test('the end of a stage interrupts a part, which neither fails nor passes', async (t) => {
+  const { root, run } = createCheckout(t)
+  const suites = [{ ...suite('long', 'true', 'sleep 600'), timeoutMinutes: 4 / 60 }]
+  assert.partialDeepStrictEqual(await run(suites, { stageMs: 3_500 }), {
+    isSuccess: false,
+    hasFailure: false,
+  })
+  assert.deepEqual(
+    readResults(root).map(({ command }) => command),
+    ['true'],
+  )
+})
+
 test('a part during which one of its files changes is not recorded, and a release does not start the next', async (t) => {
   const { root, run } = createCheckout(t)
   const suites = [suite('edits', 'echo >>new.txt'), suite('later', 'true')]

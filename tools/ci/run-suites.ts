@@ -22,7 +22,10 @@ export type RunOptions = Policy & {
   readonly root: string
   /** The suites that run even if they have passed on the same files. */
   readonly repeated: readonly string[]
-  /** The length of a stage. After its first part, the run starts only those that would end within this time on a slow host. */
+  /**
+   * The length of a stage. The run starts a part only if it would end within this time on a slow host, and interrupts it if it does
+   * not. The first part is exempt, so every stage makes progress.
+   */
   readonly stageMs?: number
   /** Ends the running commands, and starts no more. */
   readonly signal: AbortSignal
@@ -94,9 +97,10 @@ class Run {
         this.#options.print(`== ${suite.name}: not run, because ${change} ==`)
         return
       }
-      this.#hasStartedPart = true
       const startMs = performance.now()
-      const verdict = setup.state === 'passed' ? await this.#execute(suite, command) : setup
+      const execution = setup.state === 'passed' ? this.#execute(suite, command) : Promise.resolve(setup)
+      this.#hasStartedPart = true
+      const verdict = await execution
       if (verdict === null) return
       const seconds = Math.round((performance.now() - startMs) / 1_000)
       const endedAt = new Date().toISOString()
@@ -105,10 +109,14 @@ class Run {
     }
   }
 
-  /** The first part always starts, so every stage makes progress. */
   #fitsStage(suite: Suite): boolean {
-    const { stageMs = Number.POSITIVE_INFINITY } = this.#options
-    return !this.#hasStartedPart || performance.now() - this.#startMs + slowPartMs(suite) <= stageMs
+    return slowPartMs(suite) <= this.#stageMsLeft()
+  }
+
+  #stageMsLeft(): number {
+    const { stageMs } = this.#options
+    if (stageMs === undefined || !this.#hasStartedPart) return Number.POSITIVE_INFINITY
+    return stageMs - (performance.now() - this.#startMs)
   }
 
   /** A result is stored only if the suite's files were unchanged when the part started and when it ended. */
@@ -146,7 +154,7 @@ class Run {
     return { state: 'passed', notes: [] }
   }
 
-  /** Returns null if the run is interrupted. */
+  /** Returns null if the run is interrupted, or the stage ends. */
   async #execute(suite: Suite, command: string): Promise<Verdict | null> {
     const { root, signal, print } = this.#options
     if (signal.aborted) return null
@@ -164,7 +172,14 @@ class Run {
     }
     write(`\n== ${suite.name} (at ${Math.round(process.uptime())} s): ${command} ==`)
     const timeoutMs = (suite.timeoutMinutes ?? TIMEOUT_MINUTES) * 60_000
-    const exit = await runCommand(command, { directory: root, timeoutMs, signal, onLine })
-    return exit === 'interrupt' ? null : judge(command, exit, lines.join('\n'), root)
+    const stageMsLeft = this.#stageMsLeft()
+    const exit = await runCommand(command, {
+      directory: root,
+      timeoutMs: Math.min(timeoutMs, stageMsLeft),
+      signal,
+      onLine,
+    })
+    const hasStageEnded = exit === 'timeout' && stageMsLeft < timeoutMs
+    return exit === 'interrupt' || hasStageEnded ? null : judge(command, exit, lines.join('\n'), root)
   }
 }

@@ -9,9 +9,9 @@ export type Occasion = 'release' | 'nightly'
 /**
  * What a suite does to the host. Two suites run at a time where these allow it, because most leave a core idle.
  *
- * - `alone`: it has deadlines that a second suite's load could exceed, or it keeps both cores busy.
+ * - `alone`: it has deadlines that even a simulation's load could exceed, or it leaves no CPU time for one.
  * - `simulation`: it uses one core at low priority and starts no node, so it runs beside any suite that is not `alone`.
- * - `exclusive`: it rebuilds dist/ or compares times, so only a simulation runs beside it.
+ * - `exclusive`: it rebuilds dist/, compares times or runs several tests at once, so only a simulation runs beside it.
  * - `shared`: it starts nodes, and tolerates a second such suite.
  */
 export type Load = 'alone' | 'simulation' | 'exclusive' | 'shared'

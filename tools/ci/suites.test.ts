@@ -3,6 +3,7 @@ import assert from 'node:assert/strict'
 import { existsSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import { it } from 'node:test'
+import { DIRECTED_TESTS } from '../../sim/mutants/directed-tests.ts'
 import { CONTRIBUTING, withSuiteTable } from '../generators/generate-suite-table.ts'
 import { PROJECT_ROOT, readSourceFiles } from '../source-files.ts'
 import { readInputs, readTree } from './results.ts'
@@ -47,9 +48,11 @@ it('a suite reads the product, its own scripts and the pages that it follows, an
   assertReads('memory', 'src/raft/raft.ts', 'package-lock.json', 'test/faults/memory-limit/drill.ts')
   assertReads('nemesis', 'sim/checkers/linearizability.ts', 'test/faults/nemesis/power-loss/shim.c')
   assertReads('seeds', 'sim/seeds/seed-plan.ts')
+  assertReads('mutants', ...Object.values(DIRECTED_TESTS).map(({ file }) => file))
   assertReads('growth', 'docs/guide/growing.md')
   assertReads('package', 'test/integration/api/listed-cases.ts')
   assertReads('old_releases', 'test/compatibility/fixtures/cluster-1/nodes.tar.gz')
+  assert(!filesOf('long').includes('docs/internals/README.md'))
   for (const name of ['memory', 'long_soak', 'more_seeds', 'long_nemesis'])
     assert.deepEqual(
       filesOf(name).filter((file) => /\.md$|^src\/.*\.test\.ts$/.test(file)),

@@ -388,6 +388,8 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     runsFor: RELEASE_AND_NIGHTLY,
     load: 'simulation',
     parts: shards(6, (shard) => `nice npm run sim:mutants -- --quick --jobs 1 --shard ${shard}`),
+    // Mutants compute the paths of some directed tests.
+    reads: ['src/'],
   },
   {
     name: 'more_seeds',
