@@ -10,10 +10,13 @@ import type { Clock, LogicalTime } from '../../env/clock.ts'
 
 /** Logical time waits out a backward step of up to this size, such as an ordinary correction by NTP. */
 export const STEP_TOLERANCE_MS = 5_000
+const REPORTED_DRIFT_MS = 100
 
 export class LogicalClock implements LogicalTime {
   /** Whether this node decides the offset. A node with peers may not exceed the recorded one, because all must agree. */
   decidesOffset: () => boolean = () => false
+  /** Called at a reading if the offset has changed since the previous call, or logical time has moved against monotonic time. */
+  onChange: (nowMs: number, offsetMs: number) => void = () => {}
   readonly #clock: Pick<Clock, 'wallMs' | 'monotonicMs'>
   #record: ClockRecord = { revision: 0, offsetMs: 0, acceptedMs: 0, timeMs: 0 }
   #offsetMs = 0
@@ -21,6 +24,7 @@ export class LogicalClock implements LogicalTime {
   #originMs: number | null = null
   /** The sum of the forward steps since the last stamp. No entry depends on them, so a backward step can undo them. */
   #unstampedMs = 0
+  #reported = { originMs: Number.NEGATIVE_INFINITY, offsetMs: 0 }
 
   constructor(clock: Pick<Clock, 'wallMs' | 'monotonicMs'>) {
     this.#clock = clock
@@ -49,8 +53,14 @@ export class LogicalClock implements LogicalTime {
     const stepMs = Math.round(wallMs + this.#offsetMs - monotonicMs - this.#originMs)
     if (stepMs > STEP_TOLERANCE_MS) this.#onForwardStep(stepMs)
     else if (stepMs < -STEP_TOLERANCE_MS) this.#onBackwardStep(-stepMs)
-    this.#originMs = wallMs + this.#offsetMs - monotonicMs
-    return wallMs + this.#offsetMs
+    const offsetMs = this.#offsetMs
+    const originMs = wallMs + offsetMs - monotonicMs
+    this.#originMs = originMs
+    if (offsetMs !== this.#reported.offsetMs || Math.abs(originMs - this.#reported.originMs) > REPORTED_DRIFT_MS) {
+      this.#reported = { originMs, offsetMs }
+      this.onChange(wallMs + offsetMs, offsetMs)
+    }
+    return wallMs + offsetMs
   }
 
   onStamped(): void {
