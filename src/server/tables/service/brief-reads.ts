@@ -29,24 +29,25 @@ export type BriefRead = <Result>(
 
 export const NOT_BRIEF: Error = new Error('the read must be sent alone')
 /** Bounds the time for which a group without a quorum delays the reads of other groups. */
-const TIMEOUT_MS = 500
+export const BATCH_TIMEOUT_MS = 500
 
 /**
  * Runs `work`, and stores the accounting of each read in `reads`. Names are resolved in the local catalog while ReadIndex
- * confirms it. Resolves with null if that catalog was stale, or after a timeout.
+ * confirms it. Resolves with null if that catalog was stale, or after a timeout. With `timeoutMs`, even a wait for the views times out.
  */
 export function runBriefReads<Results>(
   outer: Call,
   reader: Call['reader'],
   work: (read: BriefRead) => Promise<Results>,
   reads: TrackedCall[],
+  timeoutMs?: number,
 ): Promise<Results | null> {
   const { promise, resolve, reject } = Promise.withResolvers<Results | null>()
-  // Only ReadIndex can stall, so a sole voter usually needs no timer.
+  // Otherwise only ReadIndex has a timeout, so a sole voter usually needs no timer.
   let timer: Timer | undefined
-  const startTimer = (): Timer => (timer ??= outer.clock.setTimer(TIMEOUT_MS, () => resolve(null)))
+  const startTimer = (): Timer => (timer ??= outer.clock.setTimer(timeoutMs ?? BATCH_TIMEOUT_MS, () => resolve(null)))
   const confirmed = outer.catalog.readNow()
-  if (confirmed === null) startTimer()
+  if (confirmed === null || timeoutMs !== undefined) startTimer()
   const known = confirmed ?? outer.catalog.known
   const call: Call = {
     ...outer,

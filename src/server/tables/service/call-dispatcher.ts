@@ -52,10 +52,14 @@ export interface CallDispatcher {
     action: Action<Request, Result>,
     context: AuthenticatedContext,
   ): Promise<Result>
-  /** Runs a batch of reads. `work` yields null for a read that must be sent alone, and else its result. */
+  /**
+   * Runs a batch of reads. `work` yields null for a read that must be sent alone, and else its result. After `timeoutMs`, all
+   * must be sent alone.
+   */
   readBriefly(
     work: (read: BriefRead) => Promise<BriefResult[]>,
     context: AuthenticatedContext,
+    timeoutMs?: number,
   ): Promise<BriefResult[] | null>
   /** Runs a frame of the library. Each statement is authorized separately. */
   commit(request: CommitRequest, context?: AuthenticatedContext): Promise<FrameResult>
@@ -124,10 +128,10 @@ export function createCallDispatcher(
         return outcome
       })
     },
-    readBriefly(work, context) {
+    readBriefly(work, context, timeoutMs) {
       return enter(context, async (call, { reader }) => {
         const reads: TrackedCall[] = []
-        const results = await runBriefReads(call, reader, work, reads)
+        const results = await runBriefReads(call, reader, work, reads, timeoutMs)
         const nowMs = call.clock.monotonicMs()
         // A read without a result is counted when its client sends it alone.
         for (let at = 0; at < reads.length; at++)
