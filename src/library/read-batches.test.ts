@@ -85,3 +85,18 @@ test('an aggregate joins a batch only to go straight to the views', async () => 
     )
   }
 })
+
+test('a read does not see a later write of its handle, even if its direct batch is answered after that write', async () => {
+  const { batches, sent } = setUp(true)
+  const counted = batches.call('count', 'a', {})
+  await nextTurn()
+  void batches.call('change', ['Delete', 'a', [1]])
+  assert.deepEqual(
+    sent.map(({ operation }) => operation),
+    ['readBatch', 'count', 'change'],
+  )
+  sent[0]?.resolve([0])
+  await nextTurn()
+  sent[1]?.resolve(1)
+  assert.equal(await counted, 1)
+})
