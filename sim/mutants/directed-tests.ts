@@ -6,6 +6,7 @@
 
 import { BACKUP_TESTS } from './backups.ts'
 import { QUEUE_TESTS } from './commit-queue.ts'
+import { DIRECT_READ_TESTS } from './direct-reads.ts'
 import { FILTER_TESTS } from './filters.ts'
 import { INTEGRITY_TESTS } from './integrity.ts'
 import type { DirectedTest } from './mutant.ts'
@@ -70,6 +71,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     title: 'unless it serves the slots of its shards',
   },
   ...BACKUP_TESTS,
+  ...DIRECT_READ_TESTS,
   ...FILTER_TESTS,
   ...INTEGRITY_TESTS,
   ...OUTBOX_TESTS,

@@ -19,6 +19,7 @@ import { COLLECTION_SNAPSHOT_MUTANTS } from './collection-snapshots.ts'
 import { COLLECTION_MUTANTS } from './collections.ts'
 import { QUEUE_MUTANTS } from './commit-queue.ts'
 import { CUT_MUTANTS } from './cuts.ts'
+import { DIRECT_READ_MUTANTS } from './direct-reads.ts'
 import { EXECUTOR_MUTANTS } from './executor.ts'
 import { FIELD_MUTANTS } from './fields.ts'
 import { FILTER_MUTANTS } from './filters.ts'
@@ -93,4 +94,5 @@ export const MUTANTS: readonly Mutant[] = [
   ...SCRIPTED_MUTANTS,
   ...EXECUTOR_MUTANTS,
   ...QUEUE_MUTANTS,
+  ...DIRECT_READ_MUTANTS,
 ]

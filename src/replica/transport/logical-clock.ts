@@ -56,7 +56,10 @@ export class LogicalClock implements LogicalTime {
     const offsetMs = this.#offsetMs
     const originMs = wallMs + offsetMs - monotonicMs
     this.#originMs = originMs
-    if (offsetMs !== this.#reported.offsetMs || Math.abs(originMs - this.#reported.originMs) > REPORTED_DRIFT_MS) {
+    if (
+      offsetMs !== this.#reported.offsetMs ||
+      Math.abs(originMs - this.#reported.originMs) > REPORTED_DRIFT_MS
+    ) {
       this.#reported = { originMs, offsetMs }
       this.onChange(wallMs + offsetMs, offsetMs)
     }

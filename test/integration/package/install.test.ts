@@ -32,6 +32,33 @@ import { checkTimeouts } from './timeouts.ts'
 
 const SUPPORTED = [OLDEST, PINNED]
 const UNSUPPORTED = '24.24.0'
+/**
+ * Runs the API suite under `open()`, and fails unless many of its reads have bypassed the node's thread. The bundle does not export
+ * the channel of those reads, so a load hook appends a call that counts its results.
+ */
+const EMBEDDED_SUITE = `
+import assert from 'node:assert/strict'
+import { registerHooks } from 'node:module'
+
+let answered = 0
+globalThis.countAnswers = ({ prototype }) => {
+  const { takeResults } = prototype
+  prototype.takeResults = function () {
+    const results = takeResults.call(this)
+    answered += results.filter((result) => result !== null).length
+    return results
+  }
+}
+registerHooks({
+  load(url, context, nextLoad) {
+    const loaded = nextLoad(url, context)
+    const source = String(loaded.source)
+    return source.includes('DirectChannel = class') ? { ...loaded, source: source + ';countAnswers(DirectChannel)' } : loaded
+  },
+})
+await import('./api/main.js')
+assert(answered >= 100, 'the views answered only ' + answered + ' reads directly')
+`
 
 async function checkServices(data: string, ...[redis, milvus]: Parameters<ClientWork>): Promise<void> {
   await checkDashboard(data)
@@ -69,7 +96,8 @@ describe('the installed package', { concurrency: 3 }, () => {
     const shell = await installed(OLDEST)
     cpSync(join(import.meta.dirname, '../api'), join(shell.cwd, 'api'), { recursive: true })
     await compile(shell, 'api/*.ts')
-    await run(shell, 'node', 'api/main.js')
+    await writeSource(shell, 'embedded-suite.mjs', EMBEDDED_SUITE)
+    await run(shell, 'node', 'embedded-suite.mjs')
     const program = join(shell.cwd, 'node_modules/holdfast/dist/cli/main.js')
     for (const nodes of [1, 3]) {
       const store = mkdtempSync(join(scratch, 'snapshots-'))

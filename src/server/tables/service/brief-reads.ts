@@ -45,7 +45,8 @@ export function runBriefReads<Results>(
   const { promise, resolve, reject } = Promise.withResolvers<Results | null>()
   // Otherwise only ReadIndex has a timeout, so a sole voter usually needs no timer.
   let timer: Timer | undefined
-  const startTimer = (): Timer => (timer ??= outer.clock.setTimer(timeoutMs ?? BATCH_TIMEOUT_MS, () => resolve(null)))
+  const startTimer = (): Timer =>
+    (timer ??= outer.clock.setTimer(timeoutMs ?? BATCH_TIMEOUT_MS, () => resolve(null)))
   const confirmed = outer.catalog.readNow()
   if (confirmed === null || timeoutMs !== undefined) startTimer()
   const known = confirmed ?? outer.catalog.known
