@@ -58,7 +58,7 @@ function scenario(title: string, script: (rig: Rig, t: TestContext) => Promise<v
       const caller = { principal: running.access.system, origin: originOf() }
       let permit: DirectPermit | null = null
       const count: Rig['count'] = (name = 'rows') => {
-        if (permit?.epoch !== epoch) permit = running.permitDirectReads(caller, 'default', name)
+        if (permit?.epoch !== epoch) permit = running.directPermits.grant(caller, 'default', name)
         const result = permit && finish(reads.read(permit.firstShard, ['count', name, {}], () => true))
         return result && (decodeByteString(result.bytes) as number)
       }
