@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Engine } from '../../src/env/engine.ts'
+import type { EngineSpace } from '../../src/env/engine-space.ts'
 import { readApplied } from '../../src/replica/lifecycle/open-group.ts'
 import { dataEpochs, INHERITED_KEY } from '../../src/replica/state/engine-records.ts'
 import { startNode } from '../../src/server/node/node.ts'
@@ -248,6 +249,35 @@ test('after the loss of its sender, a replica is not sent the records in its fil
   await lab.until('installed a snapshot')
   assert.equal(lab.count(RECEIVED), 0)
   assert(traffic.receivedBy(lab.receiver) < 0.75 * KEYS * VALUE.length)
+  await lab.verify()
+})
+
+test('a compaction on the restarted sender and a stalled receiver cost no records that have arrived', async () => {
+  const lab = await Lab.start({ copyRate: 100 * KIB })
+  const { cluster, settle } = lab.scenario
+  lab.wipeReceiver()
+  await lab.until(BEGUN)
+  const doneBytes = (): number => lab.receiver.running?.status().recoveries?.[0]?.doneBytes ?? 0
+  while (doneBytes() < 0.75 * KEYS * VALUE.length) await cluster.run(10)
+  lab.sender.crash('reset', false)
+  lab.receiver.clock?.freeze()
+  const traffic = new TrafficMeter(cluster)
+  const spaces: (EngineSpace | undefined)[] = []
+  lab.sender.start((world, options) => {
+    spaces.push(world.engineSpace)
+    return lab.program(world, options)
+  })
+  await cluster.runUntil('the sender restarts', () => lab.sender.running !== null, 30_000)
+  const compaction = spaces[0]?.compact('group-1', 256 * KIB * KIB, true) ?? assert.fail()
+  assert.equal(await settle('a compaction', compaction), 'compacted')
+  await cluster.run(8_000)
+  lab.receiver.clock?.thaw()
+  await lab.until('installed a snapshot')
+  assert.equal(lab.count(RECEIVED), 0)
+  assert(
+    traffic.receivedBy(lab.receiver) < 0.75 * KEYS * VALUE.length,
+    `${traffic.receivedBy(lab.receiver)} bytes`,
+  )
   await lab.verify()
 })
 
