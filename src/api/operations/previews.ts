@@ -27,6 +27,7 @@ import type { Layout } from '../staged-writes.ts'
 import type { Id, Row } from '../value-types.ts'
 import { partsOf } from '../write-arguments.ts'
 import { type EarlierWrites, type PreviewReply, planPreview } from './preview-plan.ts'
+import { actionsOf, type DeleteAction } from './previewed-actions.ts'
 import type { ReadArguments } from './reads/row-reads.ts'
 import { runRead } from './reads/run-read.ts'
 import type { ReadClient } from './service-client.ts'
@@ -49,6 +50,8 @@ export type Preview = PreviewReply & {
   layout?: Layout
   /** Set after a delete whose references change rows of these collections. The preview has not applied those changes. */
   cascades?: readonly number[]
+  /** With `cascades`: the changes of the direct children, unless the client must have them replayed. */
+  actions?: readonly DeleteAction[] | undefined
 }
 
 export type PreviewOperations = {
@@ -143,6 +146,8 @@ async function attemptWrite(
     }
   if (summary !== undefined) reply.written = writtenBy(change, collection, summary, omitsRows)
   addWriteFacts(reply, change, planned, conclusion)
+  if (reply.cascades !== undefined)
+    reply.actions = summary?.rows ? actionsOf(call, collection, summary.rows) : []
   return reply
 }
 
