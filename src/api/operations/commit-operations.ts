@@ -162,7 +162,7 @@ function requestOfMember(
   const own = priority && { owner: priority.owner, ticket: priority.ticket, attemptMs: priority.attemptMs }
   return {
     kind: 'transaction',
-    rows: requestsOf(caller, statements),
+    rows: requestsOf(caller, statements, own !== undefined),
     isAborted,
     priority: own,
     ...keys,

@@ -39,11 +39,15 @@ import { rowSource, withoutDropped } from './row-encoding.ts'
 /** The rows that a transaction has written to a table, and the IDs that it has deleted. `isPartial` means that there are more. */
 export type EarlierWrites = readonly [rows: readonly Row[], deleted: readonly Id[], isPartial: boolean]
 
-/** What the commit must reproduce: the digest of a statement's result, the first key that it generated, and the seed of its sample. */
+/**
+ * What the commit must reproduce: the digest of a statement's result, the first key that it generated, the seed of its sample, and
+ * the time by which it has judged expiry.
+ */
 export type Observed = {
   digest: string
   firstKey?: number
   seed?: number
+  nowMs?: number
 }
 
 /** The reply to a preview. That of a write has further fields (previews.ts). */
@@ -86,7 +90,7 @@ export function planPreview(
       isWatching: isPartial,
       statements: [{ operations: earlier }, { operations }],
     }),
-    conclude({ conclusion, watches }) {
+    conclude({ conclusion, watches, nowMs }) {
       assert(
         conclusion.kind === 'done' || conclusion.kind === 'rejected',
         'the caller must generate another key',
@@ -98,6 +102,7 @@ export function planPreview(
       const compared = outcome instanceof Rejection ? undefined : comparedIn(statement, collection)
       const digest = digestOf(tableOf(collection), compared, outcome)
       const reply: PreviewReply = { collection: collection.id, observed: { digest } }
+      if (nowMs !== undefined) reply.observed.nowMs = nowMs
       if (isSharded) reply.shardValues = shardValues
       if (isPartial) reply.watches = watches
       if (outcome instanceof Rejection) return { reply: { error: fieldsOf(outcome), ...reply } }

@@ -78,15 +78,21 @@ export function checkStatements(statements: Statements): void {
     throw invalidArgument(`a transaction has an array of at most ${STATEMENTS_MAX} statements`)
 }
 
-export function requestsOf(caller: ReadClient, statements: Statements): RowRequest[] {
+/** If the transaction `isStarving`, each statement keeps the time of its preview. */
+export function requestsOf(caller: ReadClient, statements: Statements, isStarving = false): RowRequest[] {
   return statements.map(([statement, observed]) => {
     const drawn: Drawn = (observed === 'staged' ? null : observed) ?? {}
     const expected = expectedOf(statement, observed)
-    return statementRequest(caller, statement, drawn, {
+    const request = statementRequest(caller, statement, drawn, {
       kind: 'transaction',
       firstKey: drawn.firstKey,
       expected,
     })
+    const previewedMs = isStarving && observed !== 'staged' ? observed?.nowMs : undefined
+    if (previewedMs === undefined) return request
+    if (typeof previewedMs !== 'number' || !isCount(Math.floor(previewedMs)))
+      throw invalidArgument('the time of a preview is a positive number')
+    return { ...request, previewedMs }
   })
 }
 

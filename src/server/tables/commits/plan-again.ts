@@ -3,7 +3,7 @@
 import { storageError } from '../../../base/errors/errors.ts'
 import { sleep } from '../../../env/clock.ts'
 import { Rejection } from '../../../state/tables/executor/rejection.ts'
-import { CONFLICT_TIMEOUT_MS, conflictTimeout } from '../queue/confirm-command.ts'
+import { limitConflicts } from '../queue/confirm-command.ts'
 import type { Sending } from '../queue/frame.ts'
 import type { Call } from '../service/call.ts'
 import { isSchemaChange } from '../service/read-rows.ts'
@@ -19,11 +19,11 @@ export async function planAgain<Result>(
   attempt: (sending: Sending, isRetry: boolean) => Promise<Result | null>,
   sending: Sending = { mayHaveApplied: false },
 ): Promise<Result> {
-  const startedMs = clock.monotonicMs()
+  let firstRetryMs: number | undefined
   for (let retries = 0; ; retries++) {
     try {
-      const spentMs = retries === 0 ? 0 : clock.monotonicMs() - startedMs
-      if (spentMs >= CONFLICT_TIMEOUT_MS) throw conflictTimeout()
+      const spentMs = retries === 0 ? 0 : clock.monotonicMs() - (firstRetryMs ??= clock.monotonicMs())
+      limitConflicts(retries, spentMs)
       // A shard can learn of a change before the catalog shows it.
       if (retries > 1) await sleep(clock, 1 + random.next() * Math.min(PAUSE_MS_MAX, spentMs))
       const result = await attempt(sending, retries > 0)

@@ -31,7 +31,7 @@ function statementOf(
   planned: PlannedStatement,
   operations: readonly RowOperation[],
 ): ProgramStatement {
-  const { expected } = planned.request
+  const { expected, previewedMs } = planned.request
   if (typeof expected !== 'string') return expected === undefined ? { operations } : { operations, expected }
   const first = operations[0] as RowOperation
   if (first.kind === 'reject') return { operations, expected }
@@ -43,5 +43,6 @@ function statementOf(
     operations,
     expected,
     compared: comparedIn(planned, isReplanned ? collection : planned.collection),
+    ...(previewedMs !== undefined && { previewedMs }),
   }
 }

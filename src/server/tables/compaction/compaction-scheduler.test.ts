@@ -130,6 +130,7 @@ test("rows expire by the cluster's current TTL, not by the TTL in the local cata
       logger: log.logger('n1'),
       disk: { isAnyDiskFull: false },
       feeds: feedsWith(feed),
+      queues: { hasHolds: () => false },
       views: {
         status: async () => [{ shard, oldestSeconds: startSeconds - 100, rowCount: 1, wasteCount: 0 }],
       },

@@ -20,6 +20,8 @@ import type { ShardStatus } from '../../views/shard-status.ts'
 import type { CollectionCatalog } from '../collection-catalog.ts'
 import type { ShardFeed } from '../feeds/shard-feed.ts'
 import type { ShardFeeds } from '../feeds/shard-feeds.ts'
+import type { CommitQueues } from '../queue/commit-queues.ts'
+import { SLOW_LEASE_MS_MAX } from '../queue/holds.ts'
 import { ReleasedShards } from './released-shards.ts'
 import { type CompactionWorld, isPausedForMove, ShardCompaction } from './shard-compaction.ts'
 import { ShardSchedule } from './shard-schedule.ts'
@@ -36,6 +38,7 @@ export type CompactionSchedulerSources = Omit<CompactionWorld, 'isStopped' | 'pa
   readonly logger: Logger
   readonly feeds: ShardFeeds
   readonly catalog: Pick<CollectionCatalog, 'read'>
+  readonly queues: Pick<CommitQueues, 'hasHolds'>
 }
 
 export class CompactionScheduler {
@@ -111,8 +114,9 @@ export class CompactionScheduler {
 
   /** Readers already filter out expired rows. This deletes them on every replica, so that compaction drops them. */
   async #expire({ shard, definition }: ShardFeed, { oldestSeconds }: ShardStatus): Promise<void> {
-    const { catalog, clock, router } = this.#sources
-    const nowMs = logicalNowMs(clock)
+    const { catalog, clock, queues, router } = this.#sources
+    // The commit of a starving transaction still needs the rows that have expired during its hold.
+    const nowMs = logicalNowMs(clock) - (queues.hasHolds(shard) ? SLOW_LEASE_MS_MAX : 0)
     if (definition.lifeSeconds !== null)
       this.#schedule.addAt(shard, (oldestSeconds + definition.lifeSeconds) * 1_000)
     if (oldestSeconds >= expiredBefore(definition.lifeSeconds, nowMs)) return

@@ -15,7 +15,7 @@ import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { GroupId } from '../../../base/ids.ts'
 import type { ReadContext } from '../service/call.ts'
-import type { Frame, FrameReply, FrameShard, Sending } from './frame.ts'
+import type { Frame, FrameMember, FrameReply, FrameShard, Sending } from './frame.ts'
 import { Holds } from './holds.ts'
 import { QueuedFrame } from './queued-frame.ts'
 import { Round } from './round.ts'
@@ -156,7 +156,11 @@ export class CommitQueue implements RoundOwner {
 
   /** Whether a slow round delays only some of the frame's members. Its client then sends them separately. */
   #mustSplit({ kind, members, shards }: Frame): boolean {
-    if (kind !== 'unordered' || members.length === 1 || shards.length === 1) return false
-    return shards.some(this.#isSlowOn)
+    if (members.length === 1) return false
+    if (kind === 'unordered') return shards.length > 1 && shards.some(this.#isSlowOn)
+    const isSlow = shards.map(this.#isSlowOn)
+    const isDelayed = ({ statements }: FrameMember): boolean =>
+      statements.some(({ operations }) => operations.some(({ draft }) => isSlow[draft]))
+    return isSlow.includes(true) && !members.every(isDelayed)
   }
 }

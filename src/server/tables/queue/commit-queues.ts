@@ -100,6 +100,11 @@ export class CommitQueues implements FrameSink {
     return this.#add(frame, group, context, sending)
   }
 
+  /** Whether a starving transaction holds rows of the shard in this node's queue. */
+  hasHolds(shard: ByteString): boolean {
+    return (this.#queues.get(this.#sources.router.groupOf(shard))?.holds.on(shard).length ?? 0) > 0
+  }
+
   stop(): void {
     this.#isStopped = true
     for (const queue of this.#queues.values()) queue.stop()

@@ -19,7 +19,12 @@ import type { AtomicResult } from './send-atomic.ts'
 import type { PendingWrite } from './shard-states.ts'
 import { findReceipt } from './shard-steps.ts'
 
-export const CONFLICT_TIMEOUT_MS = 30_000
+/**
+ * A write fails once it has conflicted for this long and this often. Time alone would not show contention, because a single
+ * attempt can wait or run for longer.
+ */
+const CONFLICT_TIMEOUT_MS = 30_000
+const CONFLICTS_MIN = 5
 const PAUSE_MS = { min: 2, max: 100 }
 /** The errors that one frame of a command can cause. A delete, for example, is accepted when rows are not. */
 export const OWN_ERRORS: readonly string[] = ['memoryExhausted', 'diskFull']
@@ -112,8 +117,10 @@ async function afterConflict(queue: RoundOwner, queued: QueuedFrame, mayBeRetry:
   if (mayBeRetry && (await answerFromReceipts(queue, queued))) return
   // The gateway forwards its next attempt to the new leader.
   if (queue.hasRemoteLeader) return reply.resolve({ kind: 'outdated' })
-  if (queued.waitedMs >= CONFLICT_TIMEOUT_MS) throw conflictTimeout()
+  const nowMs = queue.sources.clock.monotonicMs()
+  queued.firstRefusalMs ??= nowMs
   queued.refusals += 1
+  limitConflicts(queued.refusals, nowMs - queued.firstRefusalMs)
   queued.isStrict = true
   queue.repeat([queued])
 }
@@ -153,8 +160,10 @@ function separate(queue: RoundOwner, frames: readonly QueuedFrame[]): void {
   queue.repeat(frames)
 }
 
-export function conflictTimeout(): StorageError {
-  return storageError('overloaded', {
+/** Throws `overloaded` if a write with this many conflicts must give up. */
+export function limitConflicts(count: number, sinceFirstMs: number): void {
+  if (count < CONFLICTS_MIN || sinceFirstMs < CONFLICT_TIMEOUT_MS) return
+  throw storageError('overloaded', {
     message: `the write conflicted with concurrent writes to the same rows for ${CONFLICT_TIMEOUT_MS / 1_000} s`,
     hint: 'Retry, or reduce the number of clients that write these rows at the same time.',
   })

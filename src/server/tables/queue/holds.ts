@@ -17,7 +17,7 @@ const LEASE_MS_MIN = 250
 /** The usual limit of a lease. A write that has waited this long ignores such leases. */
 export const LEASE_MS_MAX = 5_000
 /** The lease of a transaction that needs longer may last this long, which is within the default deadline of clients. */
-const SLOW_LEASE_MS_MAX = 10_000
+export const SLOW_LEASE_MS_MAX = 10_000
 
 /** Every round carries the holds on its shards, so only this many transactions have one. The others get theirs as these commit. */
 const HOLDERS_MAX = 256

@@ -21,12 +21,13 @@ export class QueuedFrame {
   isAlone: boolean
   /** It runs on no rows that are in flight, because the failure of an earlier command has made it run again. */
   isUnchained = false
-  /** It runs unchained, and only after a ReadIndex round, because its last attempt may have read an old state. */
+  /** It runs unchained, and only after a ReadIndex round, because its last attempt may have read an old state, or is slow. */
   isStrict = false
   /** It has a command of its own. */
   isSeparate: boolean
   /** The number of its commands that another writer has caused to be refused. */
   refusals = 0
+  firstRefusalMs: number | null = null
   /** The shards for which it has waited. Later frames must not use them first, or a frame of several shards could starve. */
   awaited: Set<ByteString> | null = null
 

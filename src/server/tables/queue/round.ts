@@ -313,6 +313,8 @@ export class Round {
     if (outcome.reason === 'keyTaken') queued.reply.resolve({ kind: 'outdated' })
     else if (outcome.reason === 'declined') {
       queued.isAlone = true
+      // An error counts only if the rows were current. A ReadIndex round costs less than repeating a slow statement.
+      queued.isStrict = true
       queue.repeat([queued])
     }
     // A hold that has ended during the round would not wake the frame.

@@ -64,7 +64,10 @@ export async function runRound({
       resultBytesMax: isShared ? SHARED_BYTES_MAX : VIEW_BYTES_MAX,
     }
     const reply = await reader.run(request, attempts, signal)
-    if (reply?.kind === 'written') return reply.output
+    if (reply?.kind === 'written') {
+      if (reply.failure !== undefined) throw new RequestError(reply.failure.kind, reply.failure)
+      return reply.output
+    }
   }
   const stores = attempts.map((attempt) => new GatewayStore(attempt))
   // A filter is evaluated by some replica, without a limit. It must not hold the shards of other callers' tables meanwhile.

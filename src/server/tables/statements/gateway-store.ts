@@ -6,6 +6,7 @@
 
 import assert from 'node:assert/strict'
 import { sleep } from '../../../env/clock.ts'
+import { lifeSecondsOf } from '../../../state/tables/catalog/row-life.ts'
 import type { Rows } from '../../../state/tables/column.ts'
 import { keptFields } from '../../../state/tables/executor/kept-values.ts'
 import type { RowFilter, RowOperation, RowQuery, RowStore } from '../../../state/tables/executor/program.ts'
@@ -66,6 +67,10 @@ export class GatewayStore implements RowStore {
     this.table = attempt.table
     this.number = attempt.number
     this.nowMs = attempt.call.clock.wallMs()
+  }
+
+  get expires(): boolean {
+    return this.table.expiryField !== null || lifeSecondsOf(this.attempt.collection.properties) !== null
   }
 
   /** Reads in one request the rows that several operations will read by key. */

@@ -38,6 +38,8 @@ import type { Table } from './table.ts'
 
 /** A count of more rows than this watches every write to the shard, because listing its rows would cost too much. */
 const COUNTED_KEYS_MAX = 1_024
+/** A count excludes up to this many written keys in its filter. With more, it first looks for those that it matches. */
+const EXCLUDED_KEYS_MAX = 64
 const OWN_KEYS_TEMPLATE = 'holdfast_staged_keys'
 
 const NO_FIELD = (): boolean => false
@@ -205,7 +207,12 @@ export class Draft {
       if (count < COUNTED_KEYS_MAX) return own + count
       this.reads.isIncomplete = true
     }
-    return own + (yield* this.store.count(this.#without(filter, [...this.own.latest.keys()])))
+    const { latest } = this.#own
+    if (latest.size > EXCLUDED_KEYS_MAX) {
+      const keys = yield* this.#storedKeys({ filter, limit: latest.size }, compiled)
+      if (keys.length < latest.size) return own + keys.filter((key) => !latest.has(key)).length
+    }
+    return own + (yield* this.store.count(this.#without(filter, [...latest.keys()])))
   }
 
   /**
@@ -219,15 +226,16 @@ export class Draft {
   }
 
   /**
-   * Returns the stored matches that the draft has not replaced. It repeats the query without the replaced keys only if
-   * they have used up part of the limit: excluding all written keys from every read would make a long transaction
-   * quadratic.
+   * Returns the stored matches that the draft has not replaced. If replaced rows have used up part of the limit, it
+   * repeats the query without them. Excluding all written keys from every read would make a long program quadratic, so
+   * the first retry excludes only those in the result, and the second those that match. A third is needed only if the
+   * store has changed meanwhile.
    */
   *#queryUnwritten(query: RowQuery, compiled: Filter): Task<RowBlock> {
     const { key } = this.table
     const { latest } = this.#own
     let rows = yield* this.store.query(query, compiled)
-    for (let retries = 0; latest.size > 0 && retries < 2; retries++) {
+    for (let retries = 0; latest.size > 0 && retries < 3; retries++) {
       const keys = keysInBlock(rows, key)
       const replaced = keys.filter((one) => latest.has(one))
       if (replaced.length === 0) break
@@ -238,12 +246,23 @@ export class Draft {
         )
         break
       }
-      const filter = this.#without(query.filter, retries === 0 ? replaced : [...latest.keys()])
-      rows = yield* this.store.query({ ...query, filter })
+      let excluded = retries < 2 ? replaced : [...latest.keys()]
+      if (retries === 1) {
+        const matches = yield* this.#storedKeys({ ...query, limit: query.limit + latest.size }, compiled)
+        excluded = matches.filter((one) => latest.has(one))
+      }
+      rows = yield* this.store.query({ ...query, filter: this.#without(query.filter, excluded) })
     }
     if (this.isWatching && query.isSkipped) this.reads.isIncomplete = true
     else if (this.isWatching) this.#keys.push(valuesIn(rows, key))
     return rows
+  }
+
+  /** The keys of the stored matches, including those that the draft has replaced. */
+  *#storedKeys(query: Omit<RowQuery, 'fields'>, compiled: Filter): Task<readonly Key[]> {
+    const { key } = this.table
+    const fields = [...new Set([key.id, ...(query.orderBy ?? []).map(({ field }) => field)])]
+    return keysInBlock(yield* this.store.query({ ...query, fields, isSkipped: true }, compiled), key)
   }
 
   #without(filter: RowFilter, keys: readonly Key[]): RowFilter {

@@ -190,7 +190,7 @@ function* takeBatches(overlays: readonly Overlay[], isLast: boolean): Task<Round
 class Overlay implements RowStore {
   readonly table: Table
   readonly number: number
-  readonly nowMs: number
+  readonly expires: boolean
   readonly #store: RowStore
   readonly #merged: Draft
   #pending: readonly ByteString[]
@@ -201,10 +201,14 @@ class Overlay implements RowStore {
   constructor(store: RowStore, pending: readonly ByteString[]) {
     this.table = store.table
     this.number = store.number
-    this.nowMs = store.nowMs
+    this.expires = store.expires
     this.#store = store
     this.#merged = new Draft(store, false)
     this.#pending = pending
+  }
+
+  get nowMs(): number {
+    return this.#store.nowMs
   }
 
   get rowsExamined(): number {
@@ -240,6 +244,10 @@ class Overlay implements RowStore {
 
   pin(): () => void {
     return this.#store.pin?.() ?? (() => {})
+  }
+
+  judgeExpiryAt(nowMs: number | null, includesTtl: boolean): void {
+    this.#store.judgeExpiryAt?.(nowMs, includesTtl)
   }
 
   admit(bytes: number): Task<void> {

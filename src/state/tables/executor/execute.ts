@@ -9,6 +9,7 @@
 
 import assert from 'node:assert/strict'
 import type { Task } from '../task.ts'
+import { assigns } from './assignments.ts'
 import { digestOf, type StatementOutcome } from './digest.ts'
 import { Draft } from './draft.ts'
 import { batchesOfDraft } from './draft-batches.ts'
@@ -23,7 +24,7 @@ import type {
   RowStore,
 } from './program.ts'
 import { ReferenceKeeper } from './reference-keeper.ts'
-import { asRejection, KeyTaken, Rejection } from './rejection.ts'
+import { asRejection, KeyTaken, MemberRejection, Rejection } from './rejection.ts'
 import { queryAfterSkip, skipsRows } from './skip-rows.ts'
 import type { Table } from './table.ts'
 import { requireUnique } from './unique-rows.ts'
@@ -49,7 +50,13 @@ export function* executeProgram(program: Program, stores: readonly RowStore[]): 
   const conclusion = yield* runOnDrafts(program, drafts)
   // Building the batches checks the size of each row.
   if (goal === 'write' && conclusion.kind === 'done') for (const draft of drafts) yield* batchesOfDraft(draft)
-  return { conclusion, watches: isWatching ? drafts.map(({ reads }) => reads.watches) : [] }
+  const watches = isWatching ? drafts.map(({ reads }) => reads.watches) : []
+  const nowMs = stores.find(hasExpiringRows)?.nowMs
+  return nowMs === undefined ? { conclusion, watches } : { conclusion, watches, nowMs }
+}
+
+function hasExpiringRows({ expires }: RowStore): boolean {
+  return expires
 }
 
 /** Runs a program on empty drafts. Unless the conclusion is `done`, the caller must discard their rows. */
@@ -76,6 +83,7 @@ export function* runOnDrafts(
     }
     return { kind: 'done', effects }
   } catch (error) {
+    if (isStale && error instanceof MemberRejection) return { kind: 'stale' }
     return error instanceof KeyTaken
       ? { kind: 'keyTaken' }
       : { kind: 'rejected', rejection: asRejection(error).toJSON() }
@@ -83,19 +91,53 @@ export function* runOnDrafts(
 }
 
 function* runStatement(
-  { operations }: ProgramStatement,
+  { operations, previewedMs }: ProgramStatement,
   drafts: readonly Draft[],
   keeper: ReferenceKeeper | null,
 ): Task<Effect[]> {
-  if (skipsRows(operations)) return yield* queryAfterSkip(operations, drafts)
+  if (skipsRows(operations)) {
+    const query = queryAfterSkip(operations, drafts)
+    return yield* previewedMs === undefined ? query : asPreviewed(query, operations, drafts, previewedMs)
+  }
   const effects: Effect[] = []
   for (const operation of operations) {
     const draft = draftOf(drafts, operation)
     const { length } = draft.own.versions
-    effects.push(yield* runOperation(draft, operation))
+    const task = runOperation(draft, operation)
+    effects.push(
+      yield* previewedMs === undefined ? task : asPreviewed(task, [operation], drafts, previewedMs),
+    )
     if (keeper !== null && draft.own.versions.length > length) yield* keeper.afterWrite(draft, length)
   }
   return effects
+}
+
+/**
+ * Runs the operations with the rows that had not expired at `previewedMs`. An expired row must never return, because other
+ * writers may have taken its unique values or deleted its parent. A write that could renew a row therefore keeps the current time.
+ */
+function* asPreviewed<Result>(
+  task: Task<Result>,
+  operations: readonly RowOperation[],
+  drafts: readonly Draft[],
+  previewedMs: number,
+): Task<Result> {
+  const shifted: RowStore[] = []
+  for (const operation of operations) {
+    const { store, table } = draftOf(drafts, operation)
+    const isUpdate = operation.kind === 'update'
+    const mayRenew = isUpdate
+      ? table.expiryField === null || assigns(operation, table.expiryField.id)
+      : 'rows' in operation
+    if (mayRenew) continue
+    store.judgeExpiryAt?.(previewedMs, !isUpdate)
+    shifted.push(store)
+  }
+  try {
+    return yield* task
+  } finally {
+    for (const store of shifted) store.judgeExpiryAt?.(null, true)
+  }
 }
 
 /** Runs a statement of a transaction. False if its result differs from the one that the callback has seen. */
@@ -111,6 +153,7 @@ function* repeatStatement(
   try {
     return hasExpectedResult(statement, yield* runStatement(statement, drafts, keeper), draft.table)
   } catch (error) {
+    if (error instanceof MemberRejection) throw error
     // The callback may have caught the error, and then the statement must have no effect in any shard.
     rollBack(drafts, savepoint)
     if (error instanceof KeyTaken) return statement.expected === null

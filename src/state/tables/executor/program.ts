@@ -120,6 +120,11 @@ export type ProgramStatement = {
    */
   readonly expected?: string | number | null | undefined
   readonly compared?: Compared | undefined
+  /**
+   * In a starving transaction: the time of the statement's preview. No hold can stop rows from expiring, so the statement
+   * judges expiry by that time.
+   */
+  readonly previewedMs?: number | undefined
 }
 
 /** The statements of one read, preview, single write, commit or transaction. */
@@ -156,7 +161,12 @@ export type Conclusion =
   | { readonly kind: 'keyTaken' }
 
 /** The output of a program that stores nothing. If the program `isWatching`, `watches` has an item for each store. */
-export type Execution = { readonly conclusion: Conclusion; readonly watches: readonly Watches[] }
+export type Execution = {
+  readonly conclusion: Conclusion
+  readonly watches: readonly Watches[]
+  /** The time by which the program has judged expiry, if its rows can expire. */
+  readonly nowMs?: number | undefined
+}
 
 /** The stored rows of a shard, without expired ones. Writes may arrive between two calls; the shard's check of its sequence detects them. */
 export interface RowStore {
@@ -164,6 +174,8 @@ export interface RowStore {
   /** The position of the shard in its table. Related rows of sharded tables are in shards with the same number. */
   readonly number: number
   readonly nowMs: number
+  /** The table has an expiry field or a TTL. */
+  readonly expires: boolean
   /** The rows that the reads have examined, if the store is beside its view. */
   readonly rowsExamined?: number
   /** Returns the rows in the order of `keys`, and skips absent keys. `fields` must include the primary key. */
@@ -173,6 +185,11 @@ export interface RowStore {
   count(filter: RowFilter): Task<number>
   /** Makes queries see the current rows until the returned function is called. Only a store beside its view has it. */
   pin?(): () => void
+  /**
+   * Changes the time by which the expiry field is judged, and with `includesTtl` the table's TTL. Null restores the time of the
+   * program. Only a store beside its view has it.
+   */
+  judgeExpiryAt?(nowMs: number | null, includesTtl: boolean): void
   /** Obtains the memory for record batches of this size. */
   admit(bytes: number): Task<void>
 }

@@ -17,7 +17,7 @@ import { storedValues } from '../values/stored-values.ts'
 import type { Draft } from './draft.ts'
 import { runOperation } from './operations.ts'
 import type { RowFilter } from './program.ts'
-import { Rejection } from './rejection.ts'
+import { MemberRejection, Rejection } from './rejection.ts'
 import { childrenOf, inBatches, type Link, linksOf, withoutParent } from './related-rows.ts'
 import { RowVersion, STEP_ROWS, TOMBSTONE, versionsOf } from './row-version.ts'
 import { fieldIn, type Table } from './table.ts'
@@ -43,8 +43,8 @@ export class ReferenceKeeper {
   readonly #drafts: readonly Draft[]
   /** The writes whose rows must end with a parent. */
   readonly #children: Written[] = []
-  /** The values that must end with a parent or without children. */
-  readonly #lost: Lost[] = []
+  /** The values that must end with a parent or without children. Those of all statements share the lookups of a rule. */
+  readonly #lost: (Lost & { readonly links: Link[] })[] = []
   #actionRows = 0
 
   /** `drafts` must include the shards of every parent and child that a write can reach, with the number of the written shard. */
@@ -92,8 +92,14 @@ export class ReferenceKeeper {
       if (isDelete) yield* this.#followDeleted(parent, before, next)
       else
         for (const referrer of referrers)
-          this.#lost.push({ parent, referrer, links: linksOf(table, before, referrer.to) })
+          this.#addLost({ parent, referrer, links: linksOf(table, before, referrer.to) })
     }
+  }
+
+  #addLost({ parent, referrer, links }: Lost): void {
+    const known = this.#lost.find((one) => one.parent === parent && one.referrer === referrer)
+    if (known === undefined) this.#lost.push({ parent, referrer, links: [...links] })
+    else for (const link of links) known.links.push(link)
   }
 
   *#followCascaded({ draft, rows }: Cascaded, next: (Written | Cascaded)[]): Task<void> {
@@ -108,7 +114,7 @@ export class ReferenceKeeper {
   *#followDeleted(parent: Draft, rows: readonly RowVersion[], next: (Written | Cascaded)[]): Task<void> {
     for (const referrer of parent.table.referrers) {
       const lost = { parent, referrer, links: linksOf(parent.table, rows, referrer.to) }
-      if (referrer.onDelete === 'restrict' || this.#isPending(referrer, parent)) this.#lost.push(lost)
+      if (referrer.onDelete === 'restrict' || this.#isPending(referrer, parent)) this.#addLost(lost)
       else yield* this.#applyAction(lost, next)
     }
   }
@@ -262,13 +268,13 @@ function tooManyChildren(
   child: Table,
   { from, onDelete }: Referrer,
   limit: string,
-): RequestError {
+): MemberRejection {
   const fields = from.map((id) => `'${fieldIn(child, id).name}'`).join(', ')
   const [action, advice] =
     onDelete === 'cascade'
       ? ['delete', `delete the rows of '${child.name}' first, with deleteMany() and a limit`]
       : ['clear', `set ${fields} of '${child.name}' to null first, with updateMany() and a limit`]
-  return new RequestError(
+  return new MemberRejection(
     'parameterTooLarge',
     `the delete from '${parent.name}' would ${action} more related rows than ${limit}, and changed nothing; ${advice}`,
   )

@@ -26,6 +26,9 @@ export class Rejection extends RequestError {
   }
 }
 
+/** A rejection that fails its whole program. No preview reports it, so the callback of a transaction cannot have caught it. */
+export class MemberRejection extends Rejection {}
+
 /** For `catch`: makes a rejection a value, and rethrows any other error. */
 export function asRejection(error: unknown): Rejection {
   if (error instanceof Rejection) return error
