@@ -1,6 +1,7 @@
 /**
  * Random transactions on one node without faults, each with an event at a random point of its callback: rows change or
- * expire, an alias moves, or a value nears overflow. Without faults, the wait behind a reservation can be bounded too.
+ * expire, an alias moves, or a value nears overflow. Without faults, the wait behind a reservation can be bounded too, and so can
+ * the attempts of a transaction (held-reads.ts).
  */
 import assert from 'node:assert/strict'
 import type { Collection, Database } from '../../src/api/api.ts'
@@ -9,6 +10,7 @@ import { increment } from '../../src/api/increment.ts'
 import type { TransactionCollection } from '../../src/api/transaction-types.ts'
 import { type ConnectScenario, runConnected } from '../regressions/library/connect-scenario.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
+import { checkHeldReads } from './held-reads.ts'
 
 const ROUNDS = 20
 const IDS: readonly number[] = [0, 1, 2]
@@ -48,6 +50,7 @@ export function runInterference(seed: number): Promise<void> {
     await moveAlias(run)
     for (let round = 0; round < ROUNDS; round++) await checkResults(run)
     if (!run.hasTtl) await checkUnrelatedProgress(run)
+    await checkHeldReads(run)
   })
 }
 

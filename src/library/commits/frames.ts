@@ -8,7 +8,7 @@ import type { Member } from '../../api/operations/commit-operations.ts'
 import type { BatchedRead } from '../../api/operations/reads/read-batches.ts'
 import { DropSignal } from '../abortable.ts'
 import { CHANGES_NO_TABLE } from '../read-batches.ts'
-import { CLOSED, type NodeTransport, type Transport } from '../transport.ts'
+import { CLOSED, isUnordered, type NodeTransport, type Transport } from '../transport.ts'
 import { OrderedCalls } from './ordered-calls.ts'
 import { UnorderedMembers } from './unordered-members.ts'
 
@@ -23,11 +23,8 @@ export function sendInFrames(transport: NodeTransport): Transport {
   const call = (...request: [operation: string, ...args: unknown[]]): Promise<unknown> => {
     if (isClosing) return Promise.reject(new HoldfastError(CLOSED))
     const operation = request[0]
-    if (KEY_OPERATIONS.has(operation))
-      return ordered.run(
-        () => send(...request),
-        request.length === 2 ? (request as [string, unknown]) : undefined,
-      )
+    if (operation === 'revision' && isUnordered(operation, request.slice(1))) return send(...request)
+    if (KEY_OPERATIONS.has(operation)) return ordered.run(() => send(...request), request)
     if (operation !== 'change' && operation !== 'commit' && operation !== 'transact') {
       // A schema change must not overtake the writes that were called before it.
       if (!CHANGES_NO_TABLE.has(operation)) {
@@ -61,7 +58,7 @@ export function sendInFrames(transport: NodeTransport): Transport {
         const reply = transport.attempt?.(args, onOverdue) ?? transport.call('command', args)
         void reply.then(resolve, reject).then(ended.resolve)
         return ended.promise
-      })
+      }, ['attempt', args])
     })
   return {
     attempt,

@@ -4,7 +4,8 @@
  * unexecuted, so a later call could overtake it.
  *
  * Nothing is therefore in flight beside a frame of commits. The calls that arrive meanwhile form the next frame, and the short key
- * calls between two commits become members too, so that a mix of both still shares its WAL syncs.
+ * calls between two commits become members too, so that a mix of both still shares its WAL syncs. If a frame with rows is slow,
+ * only the calls that depend on it keep waiting (slow-frames.ts).
  */
 
 import assert from 'node:assert/strict'
@@ -12,9 +13,11 @@ import type { CommitResult, Member } from '../../api/operations/commit-operation
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
 import { Queue } from '../../base/containers/queue.ts'
+import type { Timer } from '../../env/clock.ts'
 import { hasCrossRouteDependency } from '../../state/keys/outbox/command-dependencies.ts'
 import type { DropSignal } from '../abortable.ts'
 import type { NodeTransport } from '../transport.ts'
+import { type Footprint, footprintOfCall, footprintOfCommit } from './footprint.ts'
 import {
   FRAME_BYTES_MAX,
   FrameSender,
@@ -25,6 +28,7 @@ import {
   type Waiting,
 } from './frame-sender.ts'
 import { type KeyMember, KeyMembers } from './key-members.ts'
+import { SlowFrames } from './slow-frames.ts'
 
 type Commit = Extract<Member, readonly ['commit', ...unknown[]]>
 /** Any number of `keys` calls may be in flight together, or else one `frame`. */
@@ -34,6 +38,8 @@ type Held = Waiting & {
   readonly kind: Kind
   /** Sends it on its own. */
   readonly call: () => Promise<unknown>
+  /** The commit, or the operation and arguments of the key call. Null if it must follow all earlier calls. */
+  readonly request: readonly unknown[] | null
   readonly isCommit: boolean
   readonly bytes: number
   /** Set while the call may join a frame. */
@@ -44,6 +50,8 @@ type Held = Waiting & {
 
 /** Fewer commits of only keys are sent separately, because a frame would save too little to delay other calls. */
 const KEY_COMMITS_MIN = 3
+/** A frame with rows counts as slow once a call has waited this long for it. */
+const SLOW_FRAME_MS = 50
 
 export class OrderedCalls {
   readonly #transport: NodeTransport
@@ -56,21 +64,32 @@ export class OrderedCalls {
   #runningCommits = 0
   #heldCommits = 0
   #isScheduled = false
+  /** The frame in flight, unless it is slow. */
+  #frame: readonly Held[] | null = null
+  #slowTimer: Timer | null = null
+  readonly #slow = new SlowFrames<Held>({
+    footprint: footprintOf,
+    lookUp: (table) => this.#transport.call('linkedTables', table),
+    release: (calls) => {
+      for (const held of calls) this.#push(held)
+      this.#advance()
+    },
+  })
 
   constructor(transport: NodeTransport) {
     this.#transport = transport
     this.#sender = new FrameSender(transport)
   }
 
-  /** Runs a key call in call order. `call` must not throw synchronously. It may join a frame only if its `request` is given. */
+  /** Runs a key call in call order. `call` must not throw synchronously. It joins no frame if it has a signal. */
   run(
     call: () => Promise<unknown>,
-    request?: readonly [operation: string, argument: unknown],
+    request: readonly [operation: string, ...args: unknown[]] | null,
   ): Promise<unknown> {
-    if (this.#held.length === 0 && this.#mayStart('keys')) return this.#start('keys', call)
-    const joining = (request && this.#keyMembers.of(...request)) ?? null
+    if (this.#isClear) return this.#start('keys', call)
+    const joining = request?.length === 2 ? this.#keyMembers.of(request[0], request[1]) : null
     const member: Commit | null = joining && ['commit', [], joining.commands, []]
-    const result = this.#hold('keys', call, member, false, joining?.resultOf)
+    const result = this.#hold('keys', call, member, request, joining?.resultOf)
     if (!this.#isScheduled) this.#advance()
     return result
   }
@@ -81,7 +100,7 @@ export class OrderedCalls {
     const canJoin =
       signal === undefined && changes.length <= MEMBER_STATEMENTS_MAX && !this.#sender.backoff.skips()
     const call = (): Promise<unknown> => sendAlone(this.#transport, member, signal)
-    const result = this.#hold(changes.length === 0 ? 'keys' : 'frame', call, canJoin ? member : null, true)
+    const result = this.#hold(changes.length === 0 ? 'keys' : 'frame', call, canJoin ? member : null, member)
     if (!canJoin) this.#advance()
     else if (!this.#isScheduled) {
       // Wait one microtask for further commits. This uses a promise, because fake timers replace `nextTick` and `queueMicrotask`.
@@ -98,23 +117,35 @@ export class OrderedCalls {
 
   /** Resolves once every call made so far has been sent, and none can be sent again. Returns null if that is already so. */
   drain(): Promise<unknown> | null {
-    return this.#held.length === 0 && this.#mayStart('keys') ? null : this.run(async () => {})
+    return this.#isClear ? null : this.run(async () => {}, null)
+  }
+
+  /** No earlier call could delay a key call. */
+  get #isClear(): boolean {
+    return this.#held.length === 0 && this.#mayStart('keys') && this.#slow.isEmpty
   }
 
   #hold(
     kind: Kind,
     given: Held['call'],
     candidate: Held['member'],
-    isCommit: boolean,
+    request: Held['request'],
     resultOf?: KeyMember['resultOf'],
   ): Promise<unknown> {
     const call = this.#transport.startDeadline?.(given) ?? given
     const bytes = candidate === null ? 0 : sizeOf(candidate)
     const member = bytes <= MEMBER_BYTES_MAX ? candidate : null
-    if (member !== null && isCommit) this.#heldCommits += 1
-    return new Promise((resolve, reject) =>
-      this.#held.push({ kind, call, isCommit, bytes, member, resultOf, resolve, reject }),
-    )
+    const isCommit = request?.[0] === 'commit'
+    return new Promise((resolve, reject) => {
+      const held = { kind, call, request, isCommit, bytes, member, resultOf, resolve, reject }
+      if (this.#slow.isEmpty || !this.#slow.keeps(held)) this.#push(held)
+    })
+  }
+
+  #push(held: Held): void {
+    if (held.member !== null && held.isCommit) this.#heldCommits += 1
+    this.#held.push(held)
+    this.#watchFrame()
   }
 
   #shift(): Held {
@@ -134,10 +165,7 @@ export class OrderedCalls {
       const length = this.#frameLength()
       if (length > 1 || next.kind === 'frame') {
         if (this.#running > 0) return
-        const frame = Array.from({ length: Math.max(1, length) }, () => this.#shift())
-        if (length > 1) void this.#start('frame', () => this.#sendFrames(frame))
-        else void this.#start('frame', next.call).then(next.resolve, next.reject)
-        return
+        return this.#startFrame(Array.from({ length: Math.max(1, length) }, () => this.#shift()))
       }
       // Commits of keys that arrive one by one would never form a frame, so they wait once enough of them are in flight.
       const isCommit = next.isCommit && next.member !== null
@@ -150,6 +178,35 @@ export class OrderedCalls {
         next.reject,
       )
     }
+  }
+
+  #startFrame(frame: readonly Held[]): void {
+    this.#frame = frame
+    const onEnd = (): void => {
+      if (this.#frame !== frame) return this.#slow.end(frame)
+      this.#frame = null
+      this.#slowTimer?.cancel()
+      this.#slowTimer = null
+      this.#onEnd()
+    }
+    const first = frame[0] as Held
+    if (frame.length > 1) void this.#start('frame', () => this.#sendFrames(frame), onEnd)
+    else void this.#start('frame', first.call, onEnd).then(first.resolve, first.reject)
+    if (this.#held.length > 0) this.#watchFrame()
+  }
+
+  /** Call when a call waits. A frame of only keys passes through no commit queue, so no statement can delay it. */
+  #watchFrame(): void {
+    const frame = this.#frame
+    if (this.#slowTimer !== null || frame?.some(({ kind }) => kind === 'frame') !== true) return
+    const { clock, realClock = clock } = this.#transport.env
+    this.#slowTimer = realClock.setTimer(SLOW_FRAME_MS, () => {
+      this.#slowTimer = null
+      this.#frame = null
+      this.#running = 0
+      this.#heldCommits = 0
+      this.#slow.begin(frame, this.#held.takeAll())
+    })
   }
 
   /** The number of calls at the front that should form a frame. It ends with a commit. */
@@ -215,7 +272,8 @@ export class OrderedCalls {
     }
     await Promise.all(this.#divide(all).map(send))
     for (const held of returned) held.member = null
-    this.#held.prepend(all.filter((held) => returned.has(held)))
+    const queue = this.#frame === all ? this.#held : this.#slow
+    queue.prepend(all.filter((held) => returned.has(held)))
   }
 
   /**
@@ -235,9 +293,13 @@ export class OrderedCalls {
 
   /** In an outage, one frame after another would wait for its own deadline. A call that is sent alone keeps the deadline that it had. */
   #separateHeld(): void {
-    for (const held of this.#held.toArray()) held.member = null
+    for (const held of this.#held.toArray().concat(this.#slow.kept)) held.member = null
     this.#heldCommits = 0
   }
+}
+
+function footprintOf({ request, isCommit }: Held): Footprint | null {
+  return request && (isCommit ? footprintOfCommit(request as Commit) : footprintOfCall(request))
 }
 
 function commitOf({ member }: Held): Commit {

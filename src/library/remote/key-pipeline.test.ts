@@ -13,7 +13,8 @@ import { SESSION_OVERTAKEN } from '../../state/keys/sessions/ordered-session.ts'
 import { SESSION_EXPIRED } from '../../state/keys/sessions/session.ts'
 import { LEASE_LOST } from '../../state/keys/types/queue/leases.ts'
 import { encodeValue } from '../../state/tables/values/value-codec.ts'
-import { KeyPipeline, type KeyRequest } from './key-pipeline.ts'
+import { KeyPipeline } from './key-pipeline.ts'
+import type { KeyRequest } from './key-request.ts'
 import type { Link } from './remote-nodes.ts'
 
 const UNAVAILABLE = { kind: 'error', text: 'TRYAGAIN 8002 noLeader: the group has no leader' } as const
@@ -223,11 +224,18 @@ test('a call without a deadline outlasts a full disk, and ends at an error that 
   }
 })
 
-test('frames with rows are in flight together, but never beside another call', async (t) => {
+test('the frames of one division are in flight together, but never beside another call', async (t) => {
   const { add, connection, pipeline } = setUp(t)
-  const addFrame = (name: string): Promise<unknown> =>
-    pipeline.add({ name, message: [name], bytes: 1, retry: 'once', isCheap: false, isQueued: true })
-  const results = [add('once', 'set', 'a'), addFrame('first'), addFrame('second'), add('read', 'get', 'a')]
+  const addFrame = (name: string, division: object): Promise<unknown> =>
+    pipeline.add({ name, message: [name], bytes: 1, retry: 'once', isCheap: false, isQueued: true, division })
+  const division = {}
+  const results = [
+    add('once', 'set', 'a'),
+    addFrame('first', division),
+    addFrame('second', division),
+    addFrame('third', {}),
+    add('read', 'get', 'a'),
+  ]
   const link = await connection(0)
   assert.deepEqual(link.sent.splice(0), ['set a 1'])
   link.reply('OK')
@@ -235,7 +243,9 @@ test('frames with rows are in flight together, but never beside another call', a
   link.reply(1)
   assert.deepEqual(link.sent, [])
   link.reply(2)
+  assert.deepEqual(link.sent.splice(0), ['third 4'])
+  link.reply(3)
   assert.deepEqual(link.sent, ['get a'])
   link.reply('v')
-  assert.deepEqual(await Promise.all(results), ['OK', 1, 2, 'v'])
+  assert.deepEqual(await Promise.all(results), ['OK', 1, 2, 3, 'v'])
 })

@@ -19,7 +19,6 @@
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Outcome } from '../../api/wire/protocol.ts'
 import { backoff } from '../../base/backoff.ts'
-import type { ByteString } from '../../base/bytes.ts'
 import { Queue } from '../../base/containers/queue.ts'
 import { isLeaseRefusal } from '../../base/memory-lease.ts'
 import type { Verdict } from '../../client/call.ts'
@@ -29,7 +28,7 @@ import { FailoverError } from '../../client/failover-error.ts'
 import type { Emit } from '../../client/host-pool.ts'
 import { CHECKS_PER_TIMEOUT, checkIntervalMs, graceMs, type ResolvedPolicy } from '../../client/policy.ts'
 import { classifyErrorReply, NotSentError } from '../../client/redis-errors.ts'
-import type { RequestId, RequestIds } from '../../client/request-ids.ts'
+import type { RequestIds } from '../../client/request-ids.ts'
 import { ReplyError, type RespConnection } from '../../client/resp-connection.ts'
 import { isRespError, type RespReply } from '../../client/resp-parser.ts'
 import type { Timer } from '../../env/clock.ts'
@@ -38,30 +37,21 @@ import { SESSION_OVERTAKEN } from '../../state/keys/sessions/ordered-session.ts'
 import {
   callWords,
   decodeOutcome,
-  type EncodedCall,
   encodeCall,
   errorReplyIn,
   isSessionExpired,
   toHoldfastError,
 } from './call-frames.ts'
+import {
+  dropIfAborted,
+  type Entry,
+  isBeside,
+  isPlainRead,
+  isRecordedRead,
+  type KeyRequest,
+} from './key-request.ts'
 import { PING, type RemoteHost } from './remote-host.ts'
 import type { Link } from './remote-nodes.ts'
-
-export type KeyRequest = {
-  readonly name: string
-  /** The arguments of a Redis command, or an encoded HOLDFAST.CALL operation. */
-  readonly message: readonly ByteString[] | EncodedCall
-  readonly bytes: number
-  readonly retry: 'read' | 'once' | 'unsafe'
-  /** Set for a read that is cheap enough to join the ordered session, which then records its reply. */
-  readonly isCheap: boolean
-  /** Set for a frame with rows. It passes through a commit queue, so the connection does not order it among other calls. */
-  readonly isQueued?: boolean | undefined
-  /** While this returns true, the call outlives its deadline. */
-  readonly keepsWaiting?: (() => boolean) | undefined
-  /** Drops the call if it has never been sent. */
-  readonly signal?: AbortSignal | undefined
-}
 
 export type KeyPipelineOptions = {
   readonly env: ClientEnv
@@ -76,23 +66,10 @@ export type KeyPipelineOptions = {
   readonly watchHealth: (host: RemoteHost, sentMs: number, leave: () => void, bytes: number) => Timer
   /** Asks for the nodes' time, which dates new request IDs. */
   readonly syncClock: () => Promise<void>
+  /** Called when `blockingFrame` may have become set. */
+  readonly onBlocked?: () => void
   /** Receives the retries. */
   readonly emit?: Emit | undefined
-}
-
-type Entry = {
-  request: KeyRequest
-  readonly resolve: (result: unknown) => void
-  readonly reject: (error: Error) => void
-  /** The value of `#ticks` when the call started. */
-  readonly startedTick: number
-  id: RequestId | null
-  mayHaveExecuted: boolean
-  /** The call has replaced a request ID that the node refused as expired. */
-  isRedated: boolean
-  /** How long the call stays on a node whatever the probes show. It grows each time that the call leaves one. */
-  stayMs: number
-  failure: Error | undefined
 }
 
 /** The maximum number of requests in flight: half of the number that one write deduplication session allows. */
@@ -133,6 +110,8 @@ export class KeyPipeline {
   /** The node of a connection that broke with calls in flight. Its path may drop large packets, which no probe shows. */
   #avoided: RemoteHost | undefined
   #isClockStale = false
+  /** A write has ended with an unknown outcome, and no later one has fenced it. */
+  #isInDoubt = false
   #lastFailure: Error | undefined
   #rounds = 0
   /** Time is counted in timer callbacks, so that a stall of this process is not mistaken for a stall of the node. */
@@ -156,41 +135,66 @@ export class KeyPipeline {
     return this.#link?.host ?? null
   }
 
+  get ticks(): number {
+    return this.#ticks
+  }
+
+  get isIdle(): boolean {
+    return this.#unsent.length + this.#sent.length + this.#failed.length === 0
+  }
+
+  /** The frame in flight, if calls wait for it that could move to another session. */
+  get blockingFrame(): object | null {
+    const [frame, next] = [this.#sent.first, this.#unsent.first]
+    const isBlocked = frame?.request.isQueued === true && next?.id === null && !isBeside(next, frame)
+    return isBlocked && this.#failed.length === 0 && !this.#isInDoubt ? frame : null
+  }
+
+  /** Moves the calls behind `blockingFrame` to an idle pipeline. They keep their order and their deadlines. */
+  moveWaitingTo(idle: KeyPipeline): void {
+    idle.#ticks = idle.#progressTick = idle.#connectedTick = this.#ticks
+    const frame = this.#sent.first as Entry
+    for (const entry of this.#unsent.takeAll())
+      if (isBeside(entry, frame)) this.#unsent.push(entry)
+      else idle.#enqueue(entry)
+    this.#proceed()
+  }
+
   /** For a Redis command, resolves with its reply, even an error reply. For an operation, resolves with its result. */
   add(request: KeyRequest): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      const startedTick = this.#earlierStartTick ?? this.#ticks
-      if (this.#isIdle) this.#progressTick = Math.max(this.#progressTick, startedTick)
-      // Look for a better node after an idle period. While the timer runs, each tick does that.
-      if (this.#timer === null) this.#considerMove()
-      this.#unsent.push({
+      this.#enqueue({
         request,
         resolve,
         reject,
-        startedTick,
+        startedTick: this.#earlierStartTick ?? this.#ticks,
         id: null,
         mayHaveExecuted: false,
         isRedated: false,
         stayMs: request.retry === 'unsafe' ? graceMs(this.#options.policy) : 0,
         failure: undefined,
       })
-      const { env, policy } = this.#options
-      this.#timer ??= startPeriodicTask(env.clock, this.#tickMs, () => this.#tick())
-      this.#stallTimer ??= startPeriodicTask(env.clock, checkIntervalMs(policy), () => this.#checkStall())
-      this.#proceed()
     })
   }
 
-  /** The requests that `call` adds synchronously count as started now, however much later it runs. */
-  startDeadline<Result>(call: () => Result): () => Result {
-    const startedTick = this.#ticks
-    return () => {
-      this.#earlierStartTick = startedTick
-      try {
-        return call()
-      } finally {
-        this.#earlierStartTick = null
-      }
+  #enqueue(entry: Entry): void {
+    if (this.isIdle) this.#progressTick = Math.max(this.#progressTick, entry.startedTick)
+    // Look for a better node after an idle period. While the timer runs, each tick does that.
+    if (this.#timer === null) this.#considerMove()
+    this.#unsent.push(entry)
+    const { env, policy } = this.#options
+    this.#timer ??= startPeriodicTask(env.clock, this.#tickMs, () => this.#tick())
+    this.#stallTimer ??= startPeriodicTask(env.clock, checkIntervalMs(policy), () => this.#checkStall())
+    this.#proceed()
+  }
+
+  /** The requests that `call` adds synchronously count as started at this value of `ticks`. */
+  runAsOf<Result>(startedTick: number, call: () => Result): Result {
+    this.#earlierStartTick = startedTick
+    try {
+      return call()
+    } finally {
+      this.#earlierStartTick = null
     }
   }
 
@@ -201,20 +205,16 @@ export class KeyPipeline {
 
   /** Waits for the calls in progress. */
   async drain(): Promise<void> {
-    if (!this.#isIdle)
+    if (!this.isIdle)
       await new Promise<void>((resolve) => {
         this.#onIdle = resolve
       })
     this.#stopTimer()
   }
 
-  get #isIdle(): boolean {
-    return this.#unsent.length + this.#sent.length + this.#failed.length === 0
-  }
-
   #proceed(): void {
     const connection = this.#link?.connection
-    if (this.#isIdle) this.#onIdle()
+    if (this.isIdle) this.#onIdle()
     else if (connection === undefined) {
       if (!this.#isConnecting) void this.#connect()
     } else if (this.#failed.length === 0 && !this.#isMoving) {
@@ -223,8 +223,9 @@ export class KeyPipeline {
         else if (this.#maySend(next)) this.#send(connection, this.#unsent.shift() as Entry)
         else break
       }
-      if (this.#isIdle) this.#onIdle()
+      if (this.isIdle) this.#onIdle()
     } else if (this.#sent.length === 0) connection.close(this.#failed[0]?.failure)
+    if (this.#unsent.length > 0) this.#options.onBlocked?.()
   }
 
   /**
@@ -233,9 +234,8 @@ export class KeyPipeline {
    */
   #maySend(entry: Entry): boolean {
     if (this.#sent.length >= WINDOW_REQUESTS || this.#sentBytes >= WINDOW_BYTES) return false
-    // The session would refuse whichever call was overtaken. Frames that are in flight together go to different Raft groups.
-    const inFlight = this.#sent.first?.request ?? entry.request
-    if ((inFlight.isQueued === true) !== (entry.request.isQueued === true)) return false
+    const inFlight = this.#sent.first
+    if (inFlight !== undefined && !isBeside(entry, inFlight)) return false
     if (isPlainRead(entry)) {
       if (!this.#shouldRecordRead()) return true
       const { request } = entry
@@ -317,6 +317,7 @@ export class KeyPipeline {
       this.#readsUntilRecording = isLarge ? WINDOW_REQUESTS : Math.max(0, this.#readsUntilRecording - 1)
     }
     this.#rounds = 0
+    if (entry.id !== null) this.#isInDoubt = false
     this.#progressTick = this.#ticks
     entry.id?.release()
     entry.resolve(result)
@@ -392,6 +393,7 @@ export class KeyPipeline {
   /** Rejects the call with `outcomeUnknown` if an attempt may have been executed, and with `error` otherwise. */
   #giveUp(entry: Entry, reason: string, error: Error | undefined): void {
     entry.id?.release()
+    this.#isInDoubt ||= entry.mayHaveExecuted && entry.id !== null
     const message = `${entry.request.name} may have been applied: ${reason}`
     entry.reject(
       toHoldfastError(
@@ -453,11 +455,11 @@ export class KeyPipeline {
     const stalledTicks = this.#ticks - this.#progressTick
     if (stalledTicks > 1 && this.#unsent.length > 0) {
       this.#unsent.prepend(this.#unsent.takeAll().filter((entry) => !dropIfAborted(entry)))
-      if (this.#isIdle) this.#onIdle()
+      if (this.isIdle) this.#onIdle()
     }
-    if (this.#isIdle) this.#stopTimer()
+    if (this.isIdle) this.#stopTimer()
     else if (stalledTicks * this.#tickMs > policy.deadlineMs) this.#expire()
-    if (!this.#isIdle) this.#considerMove()
+    if (!this.isIdle) this.#considerMove()
   }
 
   #expire(): void {
@@ -549,24 +551,6 @@ export class KeyPipeline {
     this.#stallTimer?.cancel()
     this.#stallTimer = null
   }
-}
-
-/**
- * Rejects a call whose signal has aborted, and returns whether it did. A call that has a request ID or may have been
- * executed is kept, because it has a place in the call order.
- */
-function dropIfAborted({ request: { signal }, id, mayHaveExecuted, reject }: Entry): boolean {
-  if (signal?.aborted !== true || id !== null || mayHaveExecuted) return false
-  reject(signal.reason as Error)
-  return true
-}
-
-function isPlainRead({ request, id }: Entry): boolean {
-  return request.retry === 'read' && id === null
-}
-
-function isRecordedRead({ request, id }: Entry): boolean {
-  return request.retry === 'read' && id !== null
 }
 
 /** See `noMemory` in `Verdict`. */

@@ -45,7 +45,7 @@ const SERVED: readonly (keyof NodeOperations)[] = [
   ] as const),
   ...(['browse.keys', 'browse.value', 'browse.databases', 'list', 'aliases', 'activity'] as const),
   // CreateCollection includes describing the tables of the database.
-  ...(['create', 'listIndexes', 'fieldHistory', 'hashTagOf', 'browse.describe'] as const),
+  ...(['create', 'listIndexes', 'fieldHistory', 'linkedTables', 'hashTagOf', 'browse.describe'] as const),
   // DropCollection and RenameCollection are grants on every table of the database. The table's alias prevents the drop.
   ...(['drop', 'rename'] as const),
 ]
@@ -109,7 +109,7 @@ async function repliesOn(root: Database, call: RawCall, name: string): Promise<s
     if (operation === 'activity') assert.doesNotMatch(JSON.stringify(reply), /filled|vacant/)
     else if (operation !== 'hashTagOf' && operation !== 'revision')
       replies.push(
-        inspect([operation, reply], { depth: null }).replaceAll(/filled|vacant|createdMs: \d+/g, ''),
+        inspect([operation, reply], { depth: null }).replaceAll(/filled|vacant|createdMs: \d+|changed: \[ \d+/g, ''),
       )
   }
   return replies

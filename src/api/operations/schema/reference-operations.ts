@@ -20,16 +20,19 @@ import { loadRestored } from '../../../server/tables/service/load-on-use.ts'
 import {
   type Collection,
   type Collections,
+  collectionNamed,
   collectionWithId,
   DELETE_ACTIONS,
   type Reference as StoredReference,
 } from '../../../state/tables/catalog/collections.ts'
 import {
   type AddReference,
+  changedByDelete,
   type DeclaredReference,
   declaredReference,
   findReference,
   keyFieldsOf,
+  linkedIds,
   referenceCall,
   referencesFrom,
 } from '../../../state/tables/catalog/references.ts'
@@ -41,7 +44,12 @@ import type { Reference } from '../../value-types.ts'
 import type { ServiceClient } from '../service-client.ts'
 import { originOf, retiredReference, setProperties, wasReference, withOrigin } from './former-settings.ts'
 
+/** The IDs of the tables that a write to one table can change, and of the parents and children that it can check. */
+export type LinkedTables = { readonly changed: readonly number[]; readonly linked: readonly number[] }
+
 export type ReferenceOperations = {
+  /** Tells a handle whether the order of two commits matters. */
+  linkedTables(name: string): Promise<LinkedTables>
   /** With `isInStep`, `create()` accepts options that lack the reference. */
   addReference(name: string, reference: Reference, isInStep?: boolean): Promise<void>
   /** With `isPermanent`, `create()` does not add the reference again. */
@@ -50,6 +58,18 @@ export type ReferenceOperations = {
 
 export function referenceOperations(caller: ServiceClient): ReferenceOperations {
   return {
+    linkedTables: (name) =>
+      caller.run('DescribeCollection', name, async (call, target) => {
+        const table = await describedCollection(call, target)
+        const { known } = call.catalog
+        const changed = [table.id, ...changedByDelete(known, table)]
+        const tables = changed.flatMap((id) => collectionWithId(known, id) ?? [])
+        // A rule that waits for its parent is bound by the next write.
+        const awaited = referencesFrom(table).flatMap(({ parent }) =>
+          'name' in parent ? (collectionNamed(known, table.database, parent.name)?.id ?? []) : [],
+        )
+        return { changed, linked: tables.flatMap(linkedIds).concat(awaited) }
+      }),
     addReference: async (name, given, isInStep) =>
       declare(caller, name, parseReference(given), isInStep === true),
     async dropReference(name, given, isPermanent) {
