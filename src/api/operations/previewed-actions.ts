@@ -7,7 +7,7 @@ import { isAuthorized } from '../../server/tables/service/authorize.ts'
 import type { Call } from '../../server/tables/service/call.ts'
 import { ACTION_METHODS } from '../../server/tables/service/define-references.ts'
 import { type Collection, collectionWithId } from '../../state/tables/catalog/collections.ts'
-import { isCleared, referrersOf } from '../../state/tables/catalog/references.ts'
+import { isCleared, referencesFrom, referrersOf } from '../../state/tables/catalog/references.ts'
 import { inBatches, type Link, linksOf } from '../../state/tables/executor/related-rows.ts'
 import { versionsOf } from '../../state/tables/executor/row-version.ts'
 import { fieldIn, tableOf } from '../../state/tables/executor/table.ts'
@@ -30,9 +30,11 @@ export function actionsOf(call: Call, parent: Collection, rows: RowBlock): Delet
   const catalog = call.catalog.known
   const deleted = versionsOf(rows)
   const actions: DeleteAction[] = []
-  for (const { child: id, from, to, onDelete } of referrersOf(parent)) {
+  for (const { child: id, id: ruleId, from, to, onDelete } of referrersOf(parent)) {
     const child = collectionWithId(catalog, id)
     if (onDelete === 'restrict' || child === null) continue
+    // A rule restricts until it is validated.
+    if (referencesFrom(child).some((rule) => rule.id === ruleId && !rule.isValid)) continue
     const target = { db_name: '', collection_name: child.name }
     if (!['Query', ACTION_METHODS[onDelete]].every((method) => isAuthorized(call, method, target, catalog)))
       return undefined

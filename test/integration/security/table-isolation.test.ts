@@ -109,7 +109,10 @@ async function repliesOn(root: Database, call: RawCall, name: string): Promise<s
     if (operation === 'activity') assert.doesNotMatch(JSON.stringify(reply), /filled|vacant/)
     else if (operation !== 'hashTagOf' && operation !== 'revision')
       replies.push(
-        inspect([operation, reply], { depth: null }).replaceAll(/filled|vacant|createdMs: \d+|changed: \[ \d+/g, ''),
+        inspect([operation, reply], { depth: null }).replaceAll(
+          /filled|vacant|createdMs: \d+|changed: \[ \d+/g,
+          '',
+        ),
       )
   }
   return replies
