@@ -257,6 +257,82 @@ test('a survivor of a quorum loss keeps its key, admits a node with the password
   assert.equal(world.keyOf(world.spare), key)
 })
 
+/** Backups and the log archive hold only what has passed through the WAL. */
+function filesWith(key: string, nodes: readonly SimNode[]): readonly string[] {
+  return [
+    ...new Set(nodes.flatMap(({ disk }) => disk.paths().filter((path) => disk.bytes(path).includes(key)))),
+  ]
+}
+
+test('the key is stored only in its file, and outlasts the restart of every node with another password', async () => {
+  const world = await PeerCluster.start('private key')
+  await world.cluster.run(1_000)
+  const key = world.keyOf(world.members[0]) ?? assert.fail()
+  assert.deepEqual(filesWith(key, world.members), [CLUSTER_KEY_FILE])
+  for (const node of world.members) node.crash('reset', true)
+  for (const node of world.members) {
+    node.changes = { password: `secret of ${node.host}` }
+    node.start()
+  }
+  await world.untilConnected()
+  await world.cluster.run(1_000)
+  for (const node of world.members) assert.equal(world.keyOf(node), key)
+  assert.deepEqual(filesWith(key, world.members), [CLUSTER_KEY_FILE])
+})
+
+test('the key of version 12, which backups contain, opens no port at version 13', async () => {
+  const world = await PeerCluster.start('replicated key', { holdClusterVersion: 12 })
+  const [n1, n2, n3] = world.members
+  await world.cluster.run(1_000)
+  const replicated = world.keyOf(n1) ?? assert.fail()
+  assert(filesWith(replicated, [n1]).length > 1, 'the WAL has the key too')
+  assert.equal(await world.restart(n3, { password: NEW_PASSWORD }), null)
+  await world.untilConnected()
+
+  await releaseHold(world, world.members)
+  const key = world.keyOf(n1) ?? assert.fail()
+  assert.notEqual(key, replicated)
+  assert.deepEqual([world.keyOf(n2), world.keyOf(n3)], [key, key])
+  assert.deepEqual(filesWith(key, world.members), [CLUSTER_KEY_FILE])
+
+  world.replaceKey(n3, replicated)
+  n3.start()
+  await world.until('n1 reports the denial', () =>
+    (n1.running?.status().nodes ?? []).some(({ link }) => link?.rejection === Denial.password),
+  )
+  assert.equal(await world.restart(n3, { password: PASSWORD }), null)
+  await world.untilConnected()
+  assert.equal(world.keyOf(n3), key)
+})
+
+test("members with different keys all take the leader's", async () => {
+  const world = await PeerCluster.start('two keys')
+  await world.cluster.run(1_000)
+  const key = world.keyOf(world.members[0]) ?? assert.fail()
+  for (const node of world.members) world.replaceKey(node, key.slice(0, -1) + node.host.slice(-1))
+  for (const node of world.members) node.start()
+  await world.untilConnected()
+  await world.cluster.run(1_000)
+  assert.equal(new Set(world.members.map((node) => world.keyOf(node))).size, 1)
+})
+
+test('a cluster whose nodes all start without the file creates a new key', async () => {
+  const world = await PeerCluster.start('replaced key')
+  await world.cluster.run(1_000)
+  const former = world.keyOf(world.members[0]) ?? assert.fail()
+  for (const node of world.members) node.crash('reset', true)
+  for (const node of world.members) {
+    node.disk.loseFile(CLUSTER_KEY_FILE)
+    node.changes = { password: NEW_PASSWORD }
+    node.start()
+  }
+  await world.untilConnected()
+  await world.cluster.run(1_000)
+  const key = world.keyOf(world.members[0]) ?? assert.fail()
+  assert.notEqual(key, former)
+  for (const node of world.members) assert.equal(world.keyOf(node), key)
+})
+
 for (const seed of [1, 2, 3])
   test(`seed ${seed}: under crashes, lost disks, frame faults and changes of the password, only members connect`, async () => {
     const world = await PeerCluster.start(seed)

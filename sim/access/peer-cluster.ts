@@ -1,5 +1,6 @@
 /** A simulated cluster with a password, and the processes without it that try to reach its peer ports. */
 import assert from 'node:assert/strict'
+import { Buffer } from 'node:buffer'
 import type { Connection, Network } from '../../src/env/network.ts'
 import { FrameSplitter, FrameType } from '../../src/replica/transport/frame.ts'
 import { CLUSTER_KEY_FILE } from '../../src/server/control/access/cluster-key-file.ts'
@@ -49,6 +50,13 @@ export class PeerCluster {
   keyOf({ disk }: SimNode): string | undefined {
     if (!disk.paths().includes(CLUSTER_KEY_FILE)) return undefined
     return (JSON.parse(disk.bytes(CLUSTER_KEY_FILE).toString()) as ClusterKey).key
+  }
+
+  /** Stops the node, and puts another key into its file. */
+  replaceKey(node: SimNode, key: string): void {
+    node.crash('reset', true)
+    const stored = JSON.parse(node.disk.bytes(CLUSTER_KEY_FILE).toString()) as ClusterKey
+    node.disk.putFile(CLUSTER_KEY_FILE, Buffer.from(JSON.stringify({ ...stored, key })))
   }
 
   /** Resolves when the node serves, or else with the error of its start. */

@@ -29,6 +29,12 @@ const CASES = [
     edits: [edit(ACCESS, 'this.#sources.transport().closeUnproven()', 'return')],
     title: 'closes its ports when the version rises',
   },
+  {
+    name: 'peer-key-replicated',
+    source: 'An unencrypted backup contained the cluster key',
+    edits: [edit(ACCESS, 'this.#sources.clusterVersion() >= FEATURE_VERSIONS.privateClusterKey', 'false')],
+    title: 'the key of version 12',
+  },
 ]
 
 export const PEER_ACCESS_MUTANTS: readonly Mutant[] = CASES.map(({ name, source, edits }) => ({

@@ -87,4 +87,6 @@ export const FEATURE_VERSIONS = {
 
   /** The catalog keeps the receipt of a change that it refuses, with the refusal. */
   refusalReceipts: 13,
+  /** The cluster key is not replicated, so no backup contains it. Members discard the key of version 12, and fetch the leader's. */
+  privateClusterKey: 13,
 } as const

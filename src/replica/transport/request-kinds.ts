@@ -41,6 +41,7 @@ export const RequestKind = {
   activity: 48,
   recovery: 50,
   authenticate: 60,
+  clusterKey: 61,
 } as const
 
 export const NoticeKind = {

@@ -1,4 +1,7 @@
-/** The control group's record of the key with which members authenticate each other (docs/internals/formats/access.md#cluster-key). */
+/**
+ * The control group's record of the key with which members authenticate each other at cluster version 12
+ * (docs/internals/formats/access.md#cluster-key). Later versions ignore the record.
+ */
 import type { ByteString } from '../../base/bytes.ts'
 import { type Done, type MachineView, META_PARTITION, META_PREFIX, type Need } from '../../base/machine.ts'
 

@@ -226,7 +226,7 @@ export class NodeContext {
     return this.options.backup?.omitsIndexes === true ? [] : (this.indexCopies?.offers(shard) ?? [])
   }
 
-  /** Reads the users and the cluster key from the local replica of the control group. */
+  /** Reads the users from the local replica of the control group, and keeps the cluster key current. */
   refreshAccess(): void {
     if (this.options.isStandalone !== true) this.peerAccess.refresh()
     const store = this.groupHere(CONTROL_GROUP)?.store
