@@ -132,7 +132,7 @@ function renderServiceErrors(): string {
   })
   return `## Errors of object stores and other services
 
-The service's error code takes precedence over the gRPC or HTTP status. A failed precondition is
+The service's error code takes precedence over the gRPC or HTTP status, except over 429. A failed precondition is
 6003 objectExists for a creation, 6004 objectChanged for a replacement.
 
 | service error | error | type |

@@ -44,3 +44,39 @@ for (const honoursStartFrom of [true, false])
       [names.slice(-3, -1), honoursStartFrom ? 1 : 2],
     )
   })
+
+test('a connection string serves a URL that names its account or an endpoint, and no other account', async (t) => {
+  const requests: string[] = []
+  const server = createServer(({ url = '', headers }, response) => {
+    requests.push(`${url} ${headers.authorization?.split(':')[0] ?? 'unsigned'}`)
+    response.writeHead(200, { etag: '"1"' }).end()
+  }).listen(0, '127.0.0.1')
+  t.after(() => server.close().closeAllConnections())
+  await once(server, 'listening')
+  const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const withKey = `DefaultEndpointsProtocol=http;AccountName=test;AccountKey=c2VjcmV0;BlobEndpoint=${origin}/test`
+  const withToken = `BlobEndpoint=${origin}/test;SharedAccessSignature=sig=c2VjcmV0`
+  const driverOf = (query: string, text: string, more = {}): ReturnType<typeof createAzureDriver> =>
+    createAzureDriver(parseObjectUrl(`azure://backups?${query}`) as RemotePlace, {
+      AZURE_STORAGE_CONNECTION_STRING: text,
+      ...more,
+    })
+  const { signal } = new AbortController()
+  for (const text of [withKey, withToken]) {
+    for (const query of ['', 'account=test', `endpoint=${origin}/proxy`])
+      await driverOf(query, text).head('a', signal)
+    const refusal = { name: 'clientConfiguration', message: /is for the account test, not for other$/ }
+    assert.throws(() => driverOf('account=other', text), refusal)
+    assert.throws(() => driverOf('', text, { AZURE_STORAGE_ACCOUNT: 'other' }), refusal)
+  }
+  await driverOf(`account=other&endpoint=${origin}/other`, withKey, { AZURE_STORAGE_KEY: 'b3du' }).head(
+    'a',
+    signal,
+  )
+  assert.deepEqual(requests, [
+    ...['test', 'test', 'proxy'].map((path) => `/${path}/backups/a SharedKey test`),
+    ...['test', 'test', 'proxy'].map((path) => `/${path}/backups/a?sig=c2VjcmV0 unsigned`),
+    '/other/backups/a SharedKey other',
+  ])
+  assert.throws(() => driverOf('', 'AccountKey=c2VjcmV0'), { message: /is not a valid connection string$/ })
+})

@@ -1,8 +1,8 @@
 /**
  * The Azure Blob Storage driver, using Microsoft's SDK. It does not retry; `endpoint-guard.ts` does.
  *
- * Credentials come from the variables that the Azure CLI reads: AZURE_STORAGE_CONNECTION_STRING, or
- * AZURE_STORAGE_ACCOUNT (or `account` in the URL) with AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN.
+ * Credentials come from the variables that the Azure CLI reads: AZURE_STORAGE_ACCOUNT (or `account` in the URL) with
+ * AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN, or else AZURE_STORAGE_CONNECTION_STRING.
  */
 import type { Buffer } from 'node:buffer'
 import type { Readable } from 'node:stream'
@@ -139,7 +139,6 @@ class AzureDriver implements ObjectDriver {
 }
 
 function connect(place: RemotePlace, environment: Environment): BlobServiceClient {
-  const options: StoragePipelineOptions = { retryOptions: { maxTries: 1 } }
   const {
     AZURE_STORAGE_CONNECTION_STRING,
     AZURE_STORAGE_ACCOUNT,
@@ -147,26 +146,60 @@ function connect(place: RemotePlace, environment: Environment): BlobServiceClien
     AZURE_STORAGE_SAS_TOKEN,
   } = environment
   const account = place.account ?? AZURE_STORAGE_ACCOUNT
-  if (account === undefined) {
-    if (AZURE_STORAGE_CONNECTION_STRING !== undefined && place.endpoint === null)
-      return BlobServiceClient.fromConnectionString(AZURE_STORAGE_CONNECTION_STRING, options)
-    throw refuse(`${place.location}: the account is not known`)
-  }
+  const hasOwnSecret = account !== undefined && (AZURE_STORAGE_KEY ?? AZURE_STORAGE_SAS_TOKEN) !== undefined
+  if (!hasOwnSecret && AZURE_STORAGE_CONNECTION_STRING !== undefined)
+    return connectByString(place, AZURE_STORAGE_CONNECTION_STRING, account)
+  if (account === undefined) throw refuse(`${place.location}: the account is not known`)
   const url = place.endpoint ?? `https://${account}.blob.core.windows.net`
   if (AZURE_STORAGE_KEY !== undefined)
-    return new BlobServiceClient(url, new StorageSharedKeyCredential(account, AZURE_STORAGE_KEY), options)
+    return new BlobServiceClient(
+      url,
+      new StorageSharedKeyCredential(account, AZURE_STORAGE_KEY),
+      pipelineOptions(),
+    )
   if (AZURE_STORAGE_SAS_TOKEN !== undefined)
     return new BlobServiceClient(
       `${url}?${AZURE_STORAGE_SAS_TOKEN.replace(/^\?/, '')}`,
       new AnonymousCredential(),
-      options,
+      pipelineOptions(),
     )
   throw refuse(`${place.location}: there are no credentials for the account ${account}`)
 }
 
-function refuse(message: string): Error {
-  return storageError('clientConfiguration', {
-    message,
-    hint: 'Set AZURE_STORAGE_CONNECTION_STRING, or AZURE_STORAGE_ACCOUNT with AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN.',
-  })
+/** A connection string selects an account too. It must be the named one, or the objects would go to another place. */
+function connectByString(
+  { location, endpoint }: RemotePlace,
+  text: string,
+  account: string | undefined,
+): BlobServiceClient {
+  let client: BlobServiceClient
+  try {
+    client = BlobServiceClient.fromConnectionString(text, pipelineOptions())
+  } catch {
+    // The SDK's error may quote the string, which is a secret.
+    throw refuse(`${location}: AZURE_STORAGE_CONNECTION_STRING is not a valid connection string`)
+  }
+  const { credential, url } = client
+  const own = credential instanceof StorageSharedKeyCredential ? credential.accountName : client.accountName
+  if (account !== undefined && account !== own)
+    throw refuse(
+      `${location}: AZURE_STORAGE_CONNECTION_STRING is for ${own ? `the account ${own}` : 'an unnamed account'}, not for ${account}`,
+      'Set the connection string of that account, or remove account= from the URL and unset AZURE_STORAGE_ACCOUNT.',
+    )
+  // The query is the SAS token, if the string has one.
+  return endpoint === null
+    ? client
+    : new BlobServiceClient(endpoint + new URL(url).search, credential, pipelineOptions())
+}
+
+/** The SDK changes the object that it is given. */
+function pipelineOptions(): StoragePipelineOptions {
+  return { retryOptions: { maxTries: 1 } }
+}
+
+function refuse(
+  message: string,
+  hint = 'Set AZURE_STORAGE_CONNECTION_STRING, or AZURE_STORAGE_ACCOUNT with AZURE_STORAGE_KEY or AZURE_STORAGE_SAS_TOKEN.',
+): Error {
+  return storageError('clientConfiguration', { message, hint })
 }

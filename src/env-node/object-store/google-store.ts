@@ -51,8 +51,8 @@ class GoogleDriver implements ObjectDriver {
       projectId: 'none',
       retryOptions: { autoRetry: false, maxRetries: 0 },
       ...(place.endpoint === null ? {} : { apiEndpoint: place.endpoint }),
-      // The SDK treats any non-Google endpoint as an emulator, and would not authenticate.
-      useAuthWithCustomEndpoint: process.env['GOOGLE_APPLICATION_CREDENTIALS'] !== undefined,
+      // The SDK treats any other endpoint as an emulator, and would not authenticate. If it finds no credentials, it still sends the request.
+      useAuthWithCustomEndpoint: true,
     }
     const storage = new Storage({ ...options, timeout: REQUEST_MS_MAX })
     this.#bucket = storage.bucket(place.bucket)

@@ -2,7 +2,7 @@
  * Maps the errors of cloud services to catalogue errors. Code, tests and docs/reference/errors.md all use
  * this table, like the errno table (`src/base/errno.ts`).
  *
- * The service's own error code takes precedence over the gRPC or HTTP status. An unlisted error is an
+ * The service's own error code takes precedence over the gRPC or HTTP status, except over 429. An unlisted error is an
  * `internalError` and is not retried, because its side effects are unknown.
  */
 import type { ErrorName } from '../../base/errors/error-catalogue.ts'
@@ -47,6 +47,7 @@ export const SERVICE_ERRORS = {
   forbidden: 'serviceAccessDenied',
   // Wrong region or bucket.
   AuthorizationHeaderMalformed: 'clientConfiguration',
+  IllegalLocationConstraintException: 'clientConfiguration',
   InvalidBucketName: 'clientConfiguration',
   PermanentRedirect: 'clientConfiguration',
   // Throttling: the request was not executed.
@@ -105,9 +106,10 @@ export const HTTP_ERRORS = {
 
 /**
  * The fallback for an HTTP status that has no entry of its own, by its first digit. Proxies and gateways use nonstandard
- * statuses.
+ * statuses. A redirect means that the URL names the wrong region or endpoint.
  */
 export const HTTP_CLASS_ERRORS: Readonly<Record<number, ErrorName>> = {
+  3: 'clientConfiguration',
   4: 'requestRefused',
   5: 'serviceFailed',
 }

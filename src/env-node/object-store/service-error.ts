@@ -19,11 +19,14 @@ type Shape = {
   readonly requestId?: unknown
   readonly errors?: unknown
   readonly $metadata?: { readonly httpStatusCode?: unknown; readonly requestId?: unknown }
+  readonly $response?: { readonly headers?: Readonly<Record<string, string | undefined>> }
 }
 type Recognised = { readonly name: ErrorName; readonly word: string; readonly error: Error }
 
 /** The messages that the S3 SDK uses for a response without error text. */
 const EMPTY_MESSAGES: ReadonlySet<string> = new Set(['', 'UnknownError'])
+
+const BAD_REQUEST = 400
 
 /** Overrides catalogue hints that are not written for an external service. */
 const HINTS: Partial<Record<ErrorName, string>> = {
@@ -43,7 +46,7 @@ export function fromService(thrown: unknown, context: Readonly<Record<string, un
   }
   const { name, word, error } = recognised
   const { requestId, $metadata } = error as Shape
-  const hint = HINTS[name]
+  const hint = regionHint(error) ?? HINTS[name]
   return storageError(name, {
     message: [context['store'], word, EMPTY_MESSAGES.has(error.message) ? undefined : error.message]
       .filter((part) => typeof part === 'string')
@@ -53,12 +56,24 @@ export function fromService(thrown: unknown, context: Readonly<Record<string, un
   })
 }
 
+/** S3 answers a request to the wrong region with a redirect or with status 400. For a HEAD request, only this header explains why. */
+function regionHint(error: Error): string | undefined {
+  const { $metadata, $response } = error as Shape
+  const region = $response?.headers?.['x-amz-bucket-region']
+  if (region === undefined || !/^[\w-]+$/.test(region) || Number($metadata?.httpStatusCode) > BAD_REQUEST)
+    return undefined
+  return `The bucket is in the region ${region}, so the URL needs region=${region}.`
+}
+
 function recognise(thrown: unknown): Recognised | null {
   let error = thrown
   for (let depth = 0; depth < CAUSE_DEPTH_MAX && error instanceof Error; depth++) {
-    // An error page that cannot be parsed, such as a proxy's, still has a meaningful status.
-    const unparsed = (error as Shape).code === 'PARSE_ERROR' ? recogniseStatus(error) : null
-    const found = unparsed ?? recogniseWord(error) ?? recogniseGrpc(error) ?? recogniseStatus(error)
+    const status = recogniseStatus(error)
+    // Status 429 means that the request was not executed, although Cloudflare R2 sends it with the code of a server error. An error
+    // page that cannot be parsed, such as a proxy's, has only its status.
+    if (status?.name === 'serviceBusy' || (status !== null && (error as Shape).code === 'PARSE_ERROR'))
+      return status
+    const found = recogniseWord(error) ?? recogniseGrpc(error) ?? status
     if (found !== null) return found
     error = error.cause
   }

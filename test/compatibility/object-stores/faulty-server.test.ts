@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { type TestContext, test } from 'node:test'
 import { OBJECT_BYTES_MAX } from '../../../src/env/object-store.ts'
+import { INSTANCE_TOKEN, useMetadataStandIn } from './google-metadata.ts'
 import { openForTest } from './open-for-test.ts'
 
 Object.assign(process.env, {
@@ -14,8 +15,8 @@ Object.assign(process.env, {
   AWS_SECRET_ACCESS_KEY: 'test',
   AWS_EC2_METADATA_DISABLED: 'true',
   AZURE_STORAGE_KEY: 'dGVzdA==',
-  METADATA_SERVER_DETECTION: 'none',
 })
+await useMetadataStandIn()
 
 async function storeOn(t: TestContext, url: string, listener: RequestListener) {
   const server = createServer(listener).listen(0, '127.0.0.1')
@@ -127,4 +128,60 @@ test('s3: the probe reports that a server which answers conditions with 501 lack
     readsRanges: true,
     readsBack: true,
   })
+})
+
+/** Answers the first three writes with the status and the code `ServiceUnavailable`. A call has only two attempts. */
+function unavailableAtFirst(status: number): RequestListener {
+  let requests = 0
+  return (request, response) => {
+    request.resume()
+    if (++requests > 3) response.writeHead(200, { etag: '"1"' }).end()
+    else response.writeHead(status).end('<Error><Code>ServiceUnavailable</Code></Error>')
+  }
+}
+
+test('s3: status 429 throttles a write whatever its code, and status 503 leaves its outcome unknown', async (t) => {
+  const throttling = await storeOn(t, 's3://bucket?', unavailableAtFirst(429))
+  assert.equal((await throttling.put('a', Buffer.of(1), { kind: 'ifAbsent' })).version, '1')
+  const failing = await storeOn(t, 's3://bucket?', unavailableAtFirst(503))
+  await assert.rejects(failing.put('a', Buffer.of(1), { kind: 'ifAbsent' }), { name: 'outcomeUnknown' })
+})
+
+for (const [status, code, name] of [
+  [301, '', 'clientConfiguration'],
+  [301, 'PermanentRedirect', 'clientConfiguration'],
+  [307, 'TemporaryRedirect', 'clientConfiguration'],
+  [400, 'IllegalLocationConstraintException', 'clientConfiguration'],
+  [400, '', 'requestRefused'],
+] as const)
+  test(`s3: ${status} ${code || 'without a body'} from another region names the region of the bucket`, async (t) => {
+    const store = await storeOn(t, 's3://bucket?', (request, response) => {
+      request.resume()
+      response.writeHead(status, { 'x-amz-bucket-region': 'eu-west-1' })
+      response.end(code && `<Error><Code>${code}</Code></Error>`)
+    })
+    const hint = /region=eu-west-1/
+    await assert.rejects(store.head('a'), { hint })
+    await assert.rejects(store.list('a'), { name, hint })
+    await assert.rejects(store.put('a', Buffer.of(1)), { name, hint })
+  })
+
+test('s3: a denial in the right region does not blame the region', async (t) => {
+  const store = await storeOn(t, 's3://bucket?', (_request, response) =>
+    response.writeHead(403, { 'x-amz-bucket-region': 'us-east-1' }).end(),
+  )
+  await assert.rejects(store.list('a'), { name: 'serviceAccessDenied', hint: /^(?!.*region=)/ })
+})
+
+test("gs: an endpoint receives the token of the instance's service account, and works without credentials", async (t) => {
+  const tokens: unknown[] = []
+  const listener: RequestListener = (request, response) => {
+    tokens.push(request.headers.authorization)
+    response.writeHead(200, { 'content-type': 'application/json' }).end('{}')
+  }
+  assert.deepEqual(await (await storeOn(t, 'gs://bucket?', listener)).list('a'), [])
+  assert.deepEqual(tokens, [`Bearer ${INSTANCE_TOKEN}`])
+  process.env['METADATA_SERVER_DETECTION'] = 'none'
+  t.after(() => Object.assign(process.env, { METADATA_SERVER_DETECTION: 'assume-present' }))
+  assert.deepEqual(await (await storeOn(t, 'gs://bucket?', listener)).list('a'), [])
 })
