@@ -9,6 +9,7 @@
  */
 import { Buffer } from 'node:buffer'
 import type { Column, Rows } from '../state/tables/column.ts'
+import { isJsonNull } from '../state/tables/filter/read-json.ts'
 import { RequestError } from '../state/tables/request/request-error.ts'
 import {
   acceptsNull,
@@ -41,7 +42,7 @@ export function decodeRows(schema: Schema, request: WriteRequest, rules: WriteRu
   const given = messagesByField(schema, request.fields_data)
   const reserved = rules.allowsHiddenValues === true ? { ...schema, fields: [] } : schema
   return assembleRows(schema, given, count, rules, (field, message) =>
-    decodeColumn(reserved, field, withEmptyAsNull(field, message), count, rules),
+    decodeColumn(reserved, field, withJsonNulls(field, message), count, rules),
   )
 }
 
@@ -63,17 +64,23 @@ function messagesByField(
   return given
 }
 
-/** Some releases of the Node.js SDK send a null JSON value as zero bytes, and mark it as present. */
-function withEmptyAsNull(field: Field, message: FieldDataMessage): FieldDataMessage {
+/** Some releases of the Node.js SDK send a null as zero bytes, and mark it as present. */
+function isNullText(text: Uint8Array): boolean {
+  return text.length === 0 || isJsonNull(text, 0, text.length)
+}
+
+/** Marks the nulls of a nullable JSON field, in whichever form they were sent. A required field keeps `null` as a JSON value. */
+function withJsonNulls(field: Field, message: FieldDataMessage): FieldDataMessage {
   const texts = message.scalars?.json_data?.data ?? []
-  if (!field.isNullable || texts.every(({ length }) => length > 0)) return message
+  if (!field.isNullable || !texts.some(isNullText)) return message
   const given = validDataOf(field, message)
   const isCompact = given.length > texts.length
+  const isNull = texts.map(isNullText)
   let next = 0
   const valid = (given.length === 0 ? new Uint8Array(texts.length).fill(1) : given).map((isValid, row) =>
-    Number(isValid === 1 && texts[isCompact ? next++ : row]?.length !== 0),
+    Number(isValid === 1 && isNull[isCompact ? next++ : row] !== true),
   )
-  const data = isCompact ? texts.filter(({ length }) => length > 0) : texts
+  const data = isCompact ? texts.filter((_, at) => isNull[at] === false) : texts
   return { ...message, valid_data: valid, scalars: { json_data: { data } } }
 }
 

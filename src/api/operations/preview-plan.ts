@@ -34,7 +34,7 @@ import type { ErrorFields } from '../holdfast-error.ts'
 import type { Id, Row } from '../value-types.ts'
 import { fieldsOf } from './error-fields.ts'
 import { selectionOf } from './reads/read-options.ts'
-import { rowSource, withoutDropped } from './row-encoding.ts'
+import { keepingJsonNulls, rowSource, withoutDropped } from './row-encoding.ts'
 
 /** The rows that a transaction has written to a table, and the IDs that it has deleted. `isPartial` means that there are more. */
 export type EarlierWrites = readonly [rows: readonly Row[], deleted: readonly Id[], isPartial: boolean]
@@ -135,7 +135,11 @@ function earlierOperations(
 
 function planWritten(collection: Collection, given: readonly Row[]): EarlierPlan {
   const rules = { autoId: 'required', isPartial: false, timeZone: timeZoneOf(collection.properties) } as const
-  const rows = encodeGivenRows(rowSource(given, undefined), collection.schema, rules)
+  const rows = encodeGivenRows(
+    rowSource(keepingJsonNulls(collection.schema, given), undefined),
+    collection.schema,
+    rules,
+  )
   const route = routeRows(collection, rows)
   return {
     shards: route.shards,

@@ -30,6 +30,7 @@ import { type EarlierWrites, type PreviewReply, planPreview } from './preview-pl
 import { actionsOf, type DeleteAction } from './previewed-actions.ts'
 import type { ReadArguments } from './reads/row-reads.ts'
 import { runRead } from './reads/run-read.ts'
+import { keepingJsonNulls } from './row-encoding.ts'
 import type { ReadClient } from './service-client.ts'
 import { readArgumentsOf, type Statement } from './transaction-statements.ts'
 import { idsOf, objectsOf, type RowChange, requestOf } from './write-operations.ts'
@@ -173,7 +174,7 @@ function writtenBy(
   { rows, skipped = [] }: StatementResult,
   omitsRows: boolean,
 ): Written {
-  const { method, options } = partsOf(change)
+  const { method, rows: given, options } = partsOf(change)
   const written = {
     key: idFieldOf(collection.schema).name,
     ids: idsOf(collection, rows),
@@ -181,7 +182,10 @@ function writtenBy(
     hashes: rows === null || omitsRows ? [] : watchableHashes(collection, rows),
   }
   const keepsFields = method === 'Update' || (options.strictFields ?? options.by) !== undefined
-  return keepsFields && rows !== null && !omitsRows
+  // A later preview would take a given null in a required JSON field for a stored value, although it has selected the default.
+  const hasReplacedNulls =
+    method !== 'Delete' && !keepsFields && keepingJsonNulls(collection.schema, given as Row[]) !== given
+  return ((keepsFields && !omitsRows) || hasReplacedNulls) && rows !== null
     ? { rows: objectsOf(collection, rows, true), ...written }
     : written
 }

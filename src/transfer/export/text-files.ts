@@ -11,7 +11,7 @@ import type { CsvOptions, RowEncoder } from './row-encoder.ts'
 /** Spreadsheets skip white space before the character that starts a formula, and some accept its full-width form. */
 const FORMULA = /^[\t\r]|^\s*[=+\-@＝＋－＠]/
 
-/** A null field is omitted, so that `null` in a JSON field is that JSON value. Any other field with a default spells out its null. */
+/** A null field is omitted, so that `null` in a required JSON field is that JSON value. Any other field with a default spells out its null. */
 export function createJsonLinesEncoder({ fields }: Schema): RowEncoder {
   return {
     encode(rows) {

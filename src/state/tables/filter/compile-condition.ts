@@ -198,10 +198,11 @@ function textSource(operand: Operand, at: number): Source {
     : operand.source
 }
 
-/** For a JSON key, `is null` means that the key is missing or null. */
+/** For a JSON field or key, `is null` means that it is missing or has the JSON value `null`, because a reader cannot tell the two apart. */
 function compileNull(context: Context, name: Name): Condition {
   const { field, path } = findField(context, name)
-  if (path.length === 0) return { kind: 'isNull', field: field.id }
+  if (path.length === 0)
+    return { kind: 'isNull', field: field.id, ...(field.type === DataType.json && { isJson: true }) }
   if (field.type === DataType.json) return negate(compileExists(context, name))
   throw new FilterError(`an item of ${field.name} is never null`, name.at, `write ${field.name} is null`)
 }

@@ -15,7 +15,7 @@ import { testContains, testJsonContains } from './list-tests.ts'
 import { testDoubleRange, testLongRange, testWideMember } from './number-tests.ts'
 import { type Condition, costOf, type Filter, type Source } from './plan.ts'
 import { testSample } from './random-sample.ts'
-import { findJson, isJsonPresent } from './read-json.ts'
+import { findJson, isJsonNull, isJsonPresent } from './read-json.ts'
 import { columnOf, loadDoubles, loadLongs, loadNumbers, loadTexts, missingOf } from './row-blocks.ts'
 import { holds } from './syntax/fold-constants.ts'
 import { testTextMatch } from './text-match.ts'
@@ -132,7 +132,9 @@ function evaluate(condition: Condition, block: Block): Truths {
     case 'jsonString':
       return testJsonString(condition, block)
     case 'isNull':
-      return evaluateNull(condition.field, block)
+      return condition.isJson
+        ? evaluateJsonNull(condition.field, block)
+        : evaluateNull(condition.field, block)
     case 'sample':
       return testSample(condition, block)
     case 'exists':
@@ -210,6 +212,16 @@ function evaluateLogical(
 
 function evaluateNull(field: number, { rows, start, count }: Block): Truths {
   return testMissing(missingOf(columnOf(rows, field).validity, start, count), count)
+}
+
+/** The column may have empty placeholders for its long values, none of which is null (view/segment-column.ts). */
+function evaluateJsonNull(field: number, block: Block): Truths {
+  const { bytes, starts, ends, isMissing } = loadTexts({ kind: 'column', field }, block)
+  const truths = makeTruths(block.count)
+  for (let row = 0; row < block.count; row++)
+    truths[row] =
+      isMissing?.[row] === 1 || isJsonNull(bytes, starts[row] as number, ends[row] as number) ? TRUE : FALSE
+  return truths
 }
 
 /** Never unknown: a row without JSON does not have the key. */

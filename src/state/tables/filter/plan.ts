@@ -72,7 +72,8 @@ export type Condition =
       readonly inList: boolean
       readonly pattern: RegExp
     }
-  | { readonly kind: 'isNull'; readonly field: number }
+  /** With `isJson`, the JSON value `null` counts too. */
+  | { readonly kind: 'isNull'; readonly field: number; readonly isJson?: true }
   | { readonly kind: 'sample'; readonly field: number; readonly share: number; readonly seed: number }
   | { readonly kind: 'exists'; readonly field: number; readonly path: JsonPath }
   /** Tests the inclusive range [low, high]: true inside it if `isInside`, and otherwise true outside it. */

@@ -25,6 +25,7 @@ const OPEN_BRACKET = 0x5b
 const CLOSE_BRACKET = 0x5d
 const LETTER_N = 0x6e
 
+const NULL_TEXT = new TextEncoder().encode('null')
 /** Integers with up to this many digits are parsed without creating a string. */
 const SHORT_DIGITS_MAX = 15
 
@@ -43,6 +44,16 @@ export function findJson(bytes: Uint8Array, start: number, end: number, path: Js
 /** Whether a non-null value starts at `at`. */
 export function isJsonPresent(bytes: Uint8Array, at: number): boolean {
   return at >= 0 && bytes[at] !== LETTER_N
+}
+
+/** Whether the whole text is the JSON value `null`. The text need not be valid. */
+export function isJsonNull(bytes: Uint8Array, start: number, end: number): boolean {
+  const at = skipSpace(bytes, start, end)
+  return (
+    at + NULL_TEXT.length <= end &&
+    NULL_TEXT.every((byte, offset) => bytes[at + offset] === byte) &&
+    skipSpace(bytes, at + NULL_TEXT.length, end) === end
+  )
 }
 
 function findKey(bytes: Uint8Array, start: number, end: number, { key, illFormedKey }: JsonStep): number {

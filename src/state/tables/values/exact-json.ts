@@ -30,6 +30,9 @@ export function toExactItem(item: unknown): unknown {
   return isLargeInteger(item) ? rawJSON(item.toExponential()) : item
 }
 
+/** Serializes as `null`, but is not taken for a missing value. */
+export const JSON_NULL: unknown = rawJSON('null')
+
 export function isJsonObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !isTypedArray(value)
 }

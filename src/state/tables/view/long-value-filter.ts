@@ -116,7 +116,7 @@ export function relax(condition: Condition, fields: readonly number[]): Conditio
   return condition.kind === 'textMatch' ? { ...condition, phrase: null } : ALWAYS
 }
 
-/** False if the field's null bitmap and inverted index suffice. */
+/** False if the field's null bitmap, short values and inverted index suffice. */
 function readsValues(node: Condition | Source, field: number): boolean {
   if (node.kind === 'always' || node.kind === 'constant' || node.kind === 'isNull') return false
   if (node.kind === 'textMatch' && node.phrase === null) return false

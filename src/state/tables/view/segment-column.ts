@@ -6,6 +6,7 @@
 import { type Column, rangeBytes } from '../column.ts'
 import { ColumnBuffer } from '../column-buffer.ts'
 import type { VectorStorage } from '../distance/vector-storage.ts'
+import { isJsonNull } from '../filter/read-json.ts'
 import { consecutiveRows, firstRows, gatherColumn } from '../gather-rows.ts'
 import { backfilled } from '../missing-values.ts'
 import { DataType, type Field } from '../schema.ts'
@@ -103,10 +104,15 @@ export class SegmentColumn {
   append(column: Column): void {
     if (this.#storage === null || column.kind !== 'texts') return this.#short.append(column)
     const { longValueBytesMin = LONG_VALUE_BYTES_MIN } = this.#storage
-    const isLong = (row: number): boolean => lengthAt(column, row) >= longValueBytesMin
+    // `is null` reads no file, so a JSON null stays in memory however much white space surrounds it.
+    const isLong = (row: number): boolean =>
+      lengthAt(column, row) >= longValueBytesMin &&
+      !(
+        this.#field.type === DataType.json &&
+        isJsonNull(column.values, column.offsets[row] as number, column.offsets[row + 1] as number)
+      )
     const found: number[] = []
-    for (let row = 0; row < column.length; row++)
-      if (lengthAt(column, row) >= longValueBytesMin) found.push(row)
+    for (let row = 0; row < column.length; row++) if (isLong(row)) found.push(row)
     if (found.length === 0) return this.#short.append(column)
     const rows = new Uint32Array(found)
     const first = this.length
