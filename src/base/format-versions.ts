@@ -81,8 +81,8 @@ export const FORMAT_VERSIONS = {
    * and of 16 bytes share this version. A node that cannot read the record takes a full backup.
    */
   lastBackup: 1,
-  /** The description file of `holdfast export`. 2 adds the defaults of the library, and 3 the options of unique constraints. Each is written only if needed. */
-  export: 3,
+  /** The description file of `holdfast export`. 2 adds the defaults of the library, 3 the options of unique constraints, and 4 escaped CSV cells. Each is written only if needed. */
+  export: 4,
   /** DUMP and RESTORE payloads; Redis assigns this number. Accepting a newer one needs a cluster version. */
   redisDump: 10,
 } as const

@@ -25,7 +25,7 @@ export function addExportCommand(
     )
     .option(
       '--spreadsheet',
-      'for CSV: add a byte order mark, and an apostrophe before text that could run as a formula',
+      'for CSV: add a byte order mark, so that Excel reads UTF-8',
     )
     .option('--database <NAME>', 'database of the table', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address, for forwarded ports')

@@ -179,7 +179,9 @@ export async function writeExport(
       message: `--to ${to} is not empty`,
       hint: 'Use an empty or new directory.',
     })
-  const encoder = (): Promise<RowEncoder> => createEncoder(format ?? 'arrow', schema, { spreadsheet, warn })
+  const escaped = new Set<string>()
+  const encoder = (): Promise<RowEncoder> =>
+    createEncoder(format ?? 'arrow', schema, { spreadsheet, onEscape: (field) => escaped.add(field) })
   const files: ExportedFile[] = []
   if (format !== null)
     files.push(await writeRows(to, await encoder(), await pages.next(), pages, Number.POSITIVE_INFINITY))
@@ -187,8 +189,10 @@ export async function writeExport(
     const name = `part-${String(files.length + 1).padStart(5, '0')}.arrow`
     files.push(await writeRows(path.join(to, name), await encoder(), first, pages, FILE_BYTES))
   }
+  for (const field of escaped)
+    warn(`field '${field}': some cells have a leading apostrophe, so that a spreadsheet runs no formula; holdfast import removes it`)
   const manifest: ExportManifest = {
-    format: manifestFormatOf(definition, schema),
+    format: escaped.size > 0 ? FORMAT_VERSIONS.export : manifestFormatOf(definition, schema),
     database,
     collection,
     rowCount: files.reduce((sum, file) => sum + file.rowCount, 0),
@@ -200,7 +204,7 @@ export async function writeExport(
     files,
     definition,
     ...(filter === undefined ? {} : { filter }),
-    ...(spreadsheet ? { escapesFormulas: true } : {}),
+    ...(escaped.size > 0 ? { escapesFormulas: true } : {}),
   }
   const manifestPath = format === null ? path.join(to, 'manifest.json') : to + MANIFEST_SUFFIX
   await writeFile(manifestPath, `${JSON.stringify(manifest, null, 2)}\n`, { flush: true, mode: 0o600 })
@@ -249,6 +253,6 @@ function manifestFormatOf(definition: Definition, schema: Schema): ExportManifes
   const hasUniqueOptions =
     definition.indexes.some(({ field_name }) => splitOptions(field_name).fields !== field_name) ||
     definition.history?.removedIndexes?.some(hasOptions) === true
-  if (hasUniqueOptions) return FORMAT_VERSIONS.export
+  if (hasUniqueOptions) return 3
   return shardByOf(definition) !== undefined || schema.fields.some(({ backfill }) => backfill) ? 2 : 1
 }

@@ -16,7 +16,7 @@ export type ExportedFile = {
 }
 
 export type ExportManifest = {
-  readonly format: 1 | 2 | typeof FORMAT_VERSIONS.export
+  readonly format: 1 | 2 | 3 | typeof FORMAT_VERSIONS.export
   readonly database: string
   readonly collection: string
   readonly rowCount: number

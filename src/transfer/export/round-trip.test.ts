@@ -20,6 +20,7 @@ import { openSqlite } from '../import/sql/sqlite-database.ts'
 import { tableSource } from '../import/sql/table-source.ts'
 import { formatOf } from './encoders.ts'
 import { writeExport } from './export-collection.ts'
+import { type ExportManifest, MANIFEST_SUFFIX } from './manifest.ts'
 import type { Page } from './remote-collection.ts'
 import { SqliteTables } from './sqlite-tables.ts'
 
@@ -165,15 +166,41 @@ test(`an export as SQLite imports as the same rows (seed ${SEED})`, async () => 
   assert.deepEqual(imported.map(tableOf), [tableOf(rowsOf(values))])
 })
 
-test('a CSV export for spreadsheets escapes every formula, and can be imported after it is edited', async () => {
-  const keys = ['=1+1', '+1', '-1', '@SUM(A1)', '\t=1', ' =1', "'x"]
-  const path = await exportPages('formulas.csv', [keys.map((key) => [key])], true)
-  const [header = '', ...lines] = (await readFile(path, 'utf8')).trimEnd().split('\r\n')
-  assert(header.startsWith('\ufeffid,'))
-  for (const line of lines) assert.match(line, /^"?'/)
-  await appendFile(path, `added${','.repeat(COLUMNS.length + 1)}\r\n`)
-  assert.deepEqual(
-    (await importFile(path)).rows.map(({ id }) => id),
-    [...keys, 'added'],
-  )
+const FORMULAS = ['=1+1', '+1', '-1', '@SUM(A1)', '\t=1', ' =1', "'x"]
+
+async function readManifest(path: string): Promise<ExportManifest> {
+  return JSON.parse(await readFile(path + MANIFEST_SUFFIX, 'utf8')) as ExportManifest
+}
+
+for (const spreadsheet of [false, true])
+  test(`a CSV export ${spreadsheet ? 'for spreadsheets ' : ''}escapes every formula, and can be imported after it is edited`, async () => {
+    const path = await exportPages(`formulas-${spreadsheet}.csv`, [FORMULAS.map((key) => [key])], spreadsheet)
+    const [header = '', ...lines] = (await readFile(path, 'utf8')).trimEnd().split('\r\n')
+    assert(header.startsWith(spreadsheet ? '\ufeffid,' : 'id,'))
+    for (const line of lines) assert.match(line, /^"?'/)
+    assert.partialDeepStrictEqual(await readManifest(path), { format: 4, escapesFormulas: true })
+    await appendFile(path, `added${','.repeat(COLUMNS.length + 1)}\r\n`)
+    assert.deepEqual(
+      (await importFile(path)).rows.map(({ id }) => id),
+      [...FORMULAS, 'added'],
+    )
+  })
+
+test('a CSV export without formulas has no escape, and a negative number is no formula', async () => {
+  const path = await exportPages('plain.csv', [[["a=b, it's", null, -1]]])
+  assert.match(await readFile(path, 'utf8'), /\r\n"a=b, it's",,-1,/)
+  const { format, escapesFormulas } = await readManifest(path)
+  assert.deepEqual([format, escapesFormulas], [1, undefined])
+})
+
+test('an import restores the escaped cells of format 4, also from their directory and into any field', async () => {
+  const fixture = join(import.meta.dirname, '../../../test/compatibility/fixtures/export-4')
+  const path = join(fixture, 'notes.csv')
+  for (const source of [path, fixture])
+    assert.deepEqual(
+      (await importFile(source)).rows.map(({ note }) => note),
+      FORMULAS,
+    )
+  const { rows } = await importFile(path, { type: new Map([['code', 'Int64']]) })
+  assert.equal(Number(rows[0]?.['code']), -1)
 })

@@ -32,24 +32,21 @@ export function createJsonLinesEncoder({ fields }: Schema): RowEncoder {
   }
 }
 
-/** As in PostgreSQL, null is an empty cell and the empty string is `""`. */
-export function createCsvEncoder({ fields }: Schema, { spreadsheet, warn }: CsvOptions): RowEncoder {
+/**
+ * As in PostgreSQL, null is an empty cell and the empty string is `""`. Text that a spreadsheet would run gets a leading apostrophe. So
+ * does text that begins with one, so that an import can remove the first apostrophe of any cell.
+ */
+export function createCsvEncoder({ fields }: Schema, { spreadsheet, onEscape }: CsvOptions): RowEncoder {
   let header = `${spreadsheet ? '\ufeff' : ''}${fields.map(({ name }) => name).join()}\r\n`
-  const reported = new Set<Field>()
   const cellOf = (field: Field, value: Value): string => {
     if (value === null) return ''
     if (field.type === DataType.timestamptz) return formatTimestamp(value as bigint)
     if (field.type !== DataType.varChar && field.type !== DataType.text)
       return quote(field.type === DataType.geometry ? (value as string) : jsonText(field, value))
     const text = value as string
-    if (spreadsheet) return quote(FORMULA.test(text) || text.startsWith("'") ? `'${text}` : text)
-    if (FORMULA.test(text) && !reported.has(field)) {
-      reported.add(field)
-      warn(
-        `field '${field.name}' has text that a spreadsheet would run as a formula; --spreadsheet escapes it`,
-      )
-    }
-    return quote(text)
+    if (!FORMULA.test(text) && !text.startsWith("'")) return quote(text)
+    onEscape(field.name)
+    return quote(`'${text}`)
   }
   const withHeader = (text: string): Uint8Array => {
     const bytes = Buffer.from(header + text)

@@ -26,9 +26,9 @@ import { fromSpreadsheetDate } from './spreadsheet-dates.ts'
 
 export type Conversion = {
   readonly reader: FileReader
-  /** `holdfast export` wrote the file, so `null` in a JSON column is a JSON value. */
+  /** `holdfast export` wrote the file, so `null` in the column of a required JSON field is a JSON value. */
   readonly isExport: boolean
-  /** `holdfast export --spreadsheet` wrote the file, so a leading apostrophe in a text cell is an escape character. */
+  /** The file's manifest records that the leading apostrophe of a cell is an escape character. */
   readonly escapesFormulas: boolean
   readonly dateFormat?: readonly string[] | undefined
   /** The zone of times without an offset. Null if the table has its own, which the node applies. */
@@ -63,8 +63,10 @@ export function toFieldValue(field: Field, given: unknown, conversion: Conversio
   }
 }
 
-export function toDynamicValue(column: string, given: unknown, { reader, notify }: Conversion): unknown {
+export function toDynamicValue(column: string, given: unknown, conversion: Conversion): unknown {
+  const { reader, notify } = conversion
   if (given === EMPTY_TEXT) return ''
+  if (isEscaped(given, conversion)) return (given as string).slice(1)
   const value = reader.values === 'cells' ? guessCell(given as string, reader.decimalMark) : given
   // Keep the original digits of a number with trailing zeros, such as 1.10, because a JSON field can store them.
   if (
@@ -81,14 +83,18 @@ export function toDynamicValue(column: string, given: unknown, { reader, notify 
   }
 }
 
-function interpret(field: Field, text: string, conversion: Conversion, notify: Notify): unknown {
+function isEscaped(cell: unknown, { escapesFormulas, reader }: Conversion): boolean {
+  return escapesFormulas && reader.values === 'cells' && typeof cell === 'string' && cell.startsWith("'")
+}
+
+function interpret(field: Field, given: string, conversion: Conversion, notify: Notify): unknown {
+  const text = isEscaped(given, conversion) ? given.slice(1) : given
   const { values, decimalMark, isPointAmbiguous } = conversion.reader
   const { type } = field
   if (values !== 'cells') {
     const isJsonString = values === 'json' && type === DataType.json && !field.isDynamic
     return holdsStructure(field) && !isJsonString ? parseEmbedded(field, text) : text
   }
-  if (isText(type) && conversion.escapesFormulas && text.startsWith("'")) return text.slice(1)
   if (type === DataType.json && text === 'null' && conversion.isExport) return parseEmbedded(field, text)
   const value = parseCell(field, text, decimalMark)
   if (value === null && !/^\s*(null|\\N|)\s*$/i.test(text))

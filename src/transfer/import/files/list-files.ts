@@ -65,11 +65,14 @@ export async function listFiles(paths: readonly string[]): Promise<Inputs> {
       // Treat the file as an export only if its checksum matches, because a spreadsheet may have saved it again in another CSV
       // dialect.
       const isUnchanged = !isDirectory && found?.files[0]?.sha256 === (found && (await checksumOf(file)))
+      // A directory without a manifest may hold single exported files.
+      const own =
+        found ?? (existsSync(file + MANIFEST_SUFFIX) ? await readManifest(file + MANIFEST_SUFFIX) : null)
       const origin = {
         ...(isUnchanged && found
           ? { isExport: true as const, exportedFields: found.fields.map(({ name }) => name) }
           : {}),
-        ...(found?.escapesFormulas === true ? { escapesFormulas: true as const } : {}),
+        ...(own?.escapesFormulas === true ? { escapesFormulas: true as const } : {}),
       }
       files.set(resolve(file), { path: file, sizeBytes: size, modifiedMs: mtimeMs, ...checksum, ...origin })
     }
@@ -119,7 +122,7 @@ async function readManifest(path: string): Promise<ExportManifest | null> {
     throw invalidInput(`cannot read ${path}: ${(error as Error).message}`)
   }
   if (typeof manifest?.collection !== 'string' || !Array.isArray(manifest.files)) return null
-  if (![1, 2, FORMAT_VERSIONS.export].includes(manifest.format))
+  if (![1, 2, 3, FORMAT_VERSIONS.export].includes(manifest.format))
     throw invalidInput(
       `${path} has the unknown format ${JSON.stringify(manifest.format)}`,
       'Import it with the release that wrote it.',
