@@ -1,6 +1,6 @@
 /** `holdfast export`: writes data in formats that other programs can read. */
 
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import type { CommandContext } from '../../cli-support/command-context.ts'
 import { repeatable, withNodeFlags, withOfflineFlag } from '../../cli-support/node-flags.ts'
 import type { ExportFlags } from '../../transfer/export/export-collection.ts'
@@ -23,10 +23,8 @@ export function addExportCommand(
       '--to <PATH>',
       'a new .parquet, .jsonl, .csv or .arrow file, or an empty directory for Arrow files',
     )
-    .option(
-      '--spreadsheet',
-      'for CSV: add a byte order mark, so that Excel reads UTF-8',
-    )
+    .option('--spreadsheet', 'for CSV: add a byte order mark, so that Excel reads UTF-8')
+    .addOption(allowLoss())
     .option('--database <NAME>', 'database of the table', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address, for forwarded ports')
     .action(async (name: string, flags: ExportFlags) => {
@@ -40,10 +38,18 @@ export function addExportCommand(
         'Keys and jobs are not included; they need a backup.',
     )
     .addOption(repeatable('--table <NAME>', 'export this table; repeatable', 'all'))
+    .addOption(allowLoss())
     .option('--database <NAME>', 'database of the tables', 'default')
     .option('--milvus <HOST[:PORT]>', 'Milvus address, for forwarded ports')
     .action(async (path: string, flags: SqliteExportFlags) => {
       const { exportSqlite } = await import('../../transfer/export/export-sqlite.ts')
       finish(await exportSqlite(path, flags, context))
     })
+}
+
+function allowLoss(): Option {
+  return new Option(
+    '--allow-loss <KIND>',
+    'export the rows of Milvus partitions without their partition',
+  ).choices(['partitions'])
 }

@@ -144,6 +144,14 @@ function withTargetFlags(command: Command): Command {
     .option('--milvus <HOST[:PORT]>', 'Milvus address of the node, for forwarded ports')
     .option('--dry-run', DRY_RUN_HELP)
     .option('--replace', 'let a row replace a stored or earlier row with its primary key, instead of failing')
+    .addOption(
+      new Option(
+        '--allow-loss <KIND>',
+        'let the TTL of each row restart in a new table with collection.ttl.seconds',
+      )
+        .choices(['ttl'])
+        .argParser(parseTtlLoss),
+    )
     .option('--restart', 'start from the first row instead of resuming')
     .option('--no-load', 'do not load a new table')
 }
@@ -212,6 +220,11 @@ function addLosses(text: string, losses: readonly Loss[]): Loss[] {
   const names = text.split(',')
   if (names.every(isLoss)) return [...losses, ...names]
   throw new InvalidArgumentError(`Use ${LOSSES.join(', ')}, separated by commas.`)
+}
+
+function parseTtlLoss(text: string): Loss[] {
+  if (text === 'ttl') return [text]
+  throw new InvalidArgumentError('Use ttl.')
 }
 
 function parseCount(text: string): number {

@@ -47,6 +47,7 @@ export type ExportFlags = OpenNodeFlags & {
   readonly database: string
   readonly filter?: string
   readonly spreadsheet?: boolean
+  readonly allowLoss?: 'partitions'
 }
 
 const FILE_BYTES = 64 * 1024 * 1024
@@ -77,7 +78,7 @@ export async function exportCollection(
       partitions = [],
       ...definition
     } = await readDefinition(connection, collection)
-    if (partitions.length > 1) reporter.warn('the partition of each row is not exported')
+    refusePartitions(collection, partitions, flags)
     await loadIfRestored(connection, collection)
     const release = node.isOffline ? await loadOffline(connection, collection) : null
     const schema = storedSchema(decodeSchema(definition.schema).schema)
@@ -123,6 +124,19 @@ function checkOutput(to: string, { spreadsheet }: ExportFlags, warn: Output['war
   if (!isDirectory && /\.(json|tsv|xlsx?|npy|gz|zst)$/i.test(to))
     warn(`${to} will be a directory of Arrow files; for one file, use .parquet, .jsonl, .csv or .arrow`)
   return { to, format, warn }
+}
+
+/** No export format records partitions. Those of a partition key follow from the rows, so `partitions` does not list them. */
+export function refusePartitions(
+  collection: string,
+  partitions: readonly string[],
+  { allowLoss }: Pick<ExportFlags, 'allowLoss'>,
+): void {
+  if (partitions.length <= 1 || allowLoss === 'partitions') return
+  throw storageError('requestRefused', {
+    message: `${collection} has ${partitions.length} Milvus partitions, which an export does not record`,
+    hint: 'To keep them, take a snapshot, or copy the table with holdfast import milvus. To export the rows without them, pass --allow-loss partitions.',
+  })
 }
 
 /** Starts loading a restored collection that nothing has read yet. Any other collection keeps its load state. */
@@ -190,7 +204,9 @@ export async function writeExport(
     files.push(await writeRows(path.join(to, name), await encoder(), first, pages, FILE_BYTES))
   }
   for (const field of escaped)
-    warn(`field '${field}': some cells have a leading apostrophe, so that a spreadsheet runs no formula; holdfast import removes it`)
+    warn(
+      `field '${field}': some cells have a leading apostrophe, so that a spreadsheet runs no formula; holdfast import removes it`,
+    )
   const manifest: ExportManifest = {
     format: escaped.size > 0 ? FORMAT_VERSIONS.export : manifestFormatOf(definition, schema),
     database,

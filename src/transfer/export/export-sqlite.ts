@@ -32,7 +32,7 @@ import { fromMilvusField } from '../../state/tables/values/bytes-fields.ts'
 import { connectMilvus, type MilvusConnection } from '../import/milvus-connection.ts'
 import { readDefinition } from '../import/read-definition.ts'
 import { countRows, isStagingName } from '../import/staging.ts'
-import { loadIfRestored, loadOffline } from './export-collection.ts'
+import { loadIfRestored, loadOffline, refusePartitions } from './export-collection.ts'
 import { type Page, RemoteCollection, readPages } from './remote-collection.ts'
 import { type SnapshotHeaders, withSnapshot } from './remote-snapshot.ts'
 import { type ExportSource, SqliteTables } from './sqlite-tables.ts'
@@ -40,6 +40,7 @@ import { type ExportSource, SqliteTables } from './sqlite-tables.ts'
 export type SqliteExportFlags = OpenNodeFlags & {
   readonly database: string
   readonly table: readonly string[]
+  readonly allowLoss?: 'partitions'
 }
 
 type Copy = (source: ExportSource, pages: AsyncIterable<Page>) => Promise<void>
@@ -110,9 +111,10 @@ function explain(error: unknown): unknown {
 
 async function listSources(
   connection: MilvusConnection,
-  { table, database }: SqliteExportFlags,
+  flags: SqliteExportFlags,
   { warn }: Reporter,
 ): Promise<ExportSource[]> {
+  const { table, database } = flags
   const { collection_names: all } = await connection.call<{ collection_names: string[] }>(
     'ShowCollections',
     {},
@@ -127,7 +129,7 @@ async function listSources(
       partitions = [],
       ...definition
     } = await readDefinition(connection, collection)
-    if (partitions.length > 1) warn(`${collection}: the partition of each row is not exported`)
+    refusePartitions(collection, partitions, flags)
     sources.push({
       collection,
       createdMs,

@@ -35,7 +35,8 @@ import { markMicroseconds } from './mark-microseconds.ts'
 import { connectMilvus, isPermissionDenied, type MilvusConnection } from './milvus-connection.ts'
 import { addReferencesOfCopy, referencesIn, referencesOfCopy } from './references.ts'
 import { showSchema } from './show-schema.ts'
-import { type Batch, type Definition, invalidInput, type Source, type Target } from './source.ts'
+import { type Batch, type Definition, invalidInput, type Source, type Target, ttlLossOf } from './source.ts'
+import type { Loss } from './sql/notes.ts'
 import {
   countRows,
   createStaging,
@@ -58,6 +59,7 @@ export type ImportFlags = OpenNodeFlags & {
   readonly replace?: boolean
   readonly load: boolean
   readonly maxBadRows?: number
+  readonly allowLoss?: readonly Loss[]
 }
 
 export type Run = {
@@ -177,16 +179,17 @@ async function dryRun(run: Omit<Run, 'connection'>, existing: MilvusConnection |
   return `would write ${rowsText(rows)} to ${existing === null ? 'a new' : 'the existing'} table${skipped}; nothing was written`
 }
 
-/** Prints the schema of a new collection, and what it does not take from the source. */
+/** Prints the schema of a new collection, and what it does not take from the source. Throws if its rows would expire later. */
 async function define({ source, flags, reporter }: Omit<Run, 'connection'>): Promise<Definition> {
   const definition = await source.define((progress) => reporter.progress('inferring the schema', progress))
   const lines = showSchema(definition, flags.collection).map((line) => `  ${line}`)
   reporter.warn([`the schema of ${flags.collection}:`, ...lines].join('\n'))
   for (const alias of definition.aliases ?? []) reporter.warn(lostAlias(alias, flags.collection))
-  const ttl = definition.properties?.find(({ key }) => key === LIFE_PROPERTY)?.value
-  if (Number(ttl) > 0)
-    reporter.warn(
-      `the TTL of each row (${ttl} s) restarts now, because the source does not report when a row was written`,
+  const ttlLoss = ttlLossOf(definition)
+  if (ttlLoss !== null && flags.allowLoss?.includes('ttl') !== true)
+    throw invalidInput(
+      `${ttlLoss}; no table was created`,
+      'Pass --allow-loss ttl to accept that rows expire later. Between Holdfast clusters, a snapshot keeps the age of each row.',
     )
   return { ...definition, references: referencesOfCopy(definition, flags.collection, reporter.warn) }
 }

@@ -3,6 +3,7 @@ import { type StorageError, storageError } from '../../base/errors/errors.ts'
 import type { CollectionSchemaMessage, FieldDataMessage, KeyValue } from '../../milvus/messages.ts'
 import type { SchemaHistory } from '../../state/tables/catalog/collections.ts'
 import type { DeclaredReference } from '../../state/tables/catalog/references.ts'
+import { LIFE_PROPERTY } from '../../state/tables/catalog/row-life.ts'
 
 export const BATCH_BYTES = 2 * 1024 * 1024
 export const BATCH_ROWS_MAX = 10_000
@@ -74,6 +75,14 @@ export type Source = {
   define(onProgress: (progress: number) => void): Promise<Definition>
   /** From one position, yields the same rows in the same order while `version` is the same. */
   batches(target: Target, from: Position): AsyncIterable<Batch>
+}
+
+/** Describes what a copy loses if its rows expire by age. Null if they do not. */
+export function ttlLossOf({ properties = [] }: Definition): string | null {
+  const seconds = Number(properties.find(({ key }) => key === LIFE_PROPERTY)?.value)
+  return seconds > 0
+    ? `the TTL of each row (${seconds} s) restarts in the copy, because the source does not report when a row was written`
+    : null
 }
 
 export function invalidInput(message: string, hint?: string): StorageError {

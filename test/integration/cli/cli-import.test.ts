@@ -216,10 +216,10 @@ async function badRows(setup: Setup): Promise<void> {
 }
 
 /** Copies the collection through an export and from the running node, and compares both copies with it. */
-async function copyBothWays(setup: Setup, origin: string): Promise<string[]> {
+async function copyBothWays(setup: Setup, origin: string, ...exportFlags: string[]): Promise<string[]> {
   const { client, node, directory } = setup
   const [restored, copied] = [`${origin}_restored`, `${origin}_copied`]
-  await run(setup, ['export', 'table', origin, '--to', join(directory, 'export')])
+  await run(setup, ['export', 'table', origin, '--to', join(directory, 'export'), ...exportFlags])
   await run(setup, ['import', join(directory, 'export'), '--table', restored])
   await run(setup, [
     'import',
@@ -287,7 +287,7 @@ async function copies(setup: Setup): Promise<void> {
   }))
   await succeeded(client.upsert({ collection_name: 'origin', data: rows.slice(0, 250) }))
   await succeeded(client.upsert({ collection_name: 'origin', partition_name: 'late', data: rows.slice(250) }))
-  for (const collection_name of await copyBothWays(setup, 'origin')) {
+  for (const collection_name of await copyBothWays(setup, 'origin', '--allow-loss=partitions')) {
     await succeeded(client.insert({ collection_name, data: [{ n: -1, vector: [0, 0], tags: [] }] }))
     assert.equal(await countOf(setup, collection_name, 'n == -1 and id >= 5000300'), 1)
   }

@@ -17,9 +17,10 @@ const EFFECTS = {
   collation: 'Strings sort and compare by their bytes instead of their collation',
   order: 'Enums sort by their text instead of their position',
   rule: 'Foreign keys, checks, triggers and row security are not enforced',
+  ttl: 'Rows expire later, because their TTL restarts',
 } as const
 /** The effects that change a value or lose a rule. Each fails the import, unless `--allow-loss` names it. */
-export const LOSSES = ['rows', 'zone', 'rounded', 'decimal', 'unique', 'default', 'rule'] as const
+export const LOSSES = ['rows', 'zone', 'rounded', 'decimal', 'unique', 'default', 'rule', 'ttl'] as const
 const SUBJECTS_SHOWN_MAX = 4
 
 export type Effect = keyof typeof EFFECTS

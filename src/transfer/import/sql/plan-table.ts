@@ -17,7 +17,7 @@ import { stringifyExactJson } from '../../../state/tables/values/exact-json.ts'
 import { storedValues } from '../../../state/tables/values/stored-values.ts'
 import { columnOf } from '../../../state/tables/values/value-columns.ts'
 import { fieldNameFor, type NamingOptions } from '../files/column-names.ts'
-import { type Definition, invalidInput } from '../source.ts'
+import { type Definition, invalidInput, ttlLossOf } from '../source.ts'
 import { chooseMappings } from './choose-mappings.ts'
 import { convertColumn, convertDefault, TEXT_FIELD } from './convert-columns.ts'
 import { Generated } from './declarations.ts'
@@ -165,6 +165,7 @@ async function planExported(
     field: fromMilvusField(field),
     select: quoteName(columns[at] as string),
   }))
+  const ttlLoss = ttlLossOf(definition)
   const key = `CAST(${reads.find(({ field }) => field.isAutoId)?.select ?? 0} AS INTEGER)`
   const [rowCount = 0, keyMax = 0] = await database.aggregate(
     `SELECT count(*), max(${key}) FILTER (WHERE ${key} BETWEEN 0 AND ${AUTO_ID_MIN_LIMIT - 1}) FROM ${table.from}`,
@@ -178,7 +179,10 @@ async function planExported(
     rowCount,
     keyMax,
     // The definition has the constraints that the file's indexes stand for.
-    notes: table.notes.filter((note) => table.rules.every(({ loss }) => loss !== note)),
+    notes: [
+      ...table.notes.filter((note) => table.rules.every(({ loss }) => loss !== note)),
+      ...(ttlLoss === null ? [] : [{ text: ttlLoss, effect: 'ttl' } as const]),
+    ],
     options: null,
   }
 }
