@@ -174,7 +174,7 @@ export type SubscribeOptions = {
   /** The channels are glob patterns. */
   readonly pattern?: boolean
   /** Aborting this signal closes the subscription. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: AbortSignal | null | undefined
   /** Called after `connect()` or a shared database has replaced a failed connection. Messages that were published in between are lost. */
   readonly onResubscribe?: () => void
 }

@@ -6,7 +6,7 @@ import type { WriteOptions } from './write-types.ts'
 
 export type CommandOptions = {
   /** Drops an unsent command, or ends the wait of a blocking one. The call then rejects with the signal's reason. No element is lost. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: AbortSignal | null | undefined
 }
 
 export type SetOptions = WriteOptions & {

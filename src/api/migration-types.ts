@@ -17,7 +17,7 @@ export type RebuildOptions = {
   /** Called after each batch. */
   readonly onProgress?: ((progress: RowProgress) => void) | undefined
   /** Abandons the rebuild, unless it has switched. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: AbortSignal | null | undefined
 }
 
 /** Returns the new row. A field that it omits keeps its value if the new options declare it, and is dropped otherwise. */
@@ -89,5 +89,5 @@ export type MigrateOptions = {
   /** For development: the name of a completed step to run again, on all rows. Nothing is undone first. */
   readonly redo?: string | undefined
   /** Stops the wait, or the running rebuild or backfill. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: AbortSignal | null | undefined
 }

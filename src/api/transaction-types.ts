@@ -8,7 +8,7 @@ export type TransactionOptions = {
   /** No further attempt starts after this long. Default: 30,000. A read-only transaction ends after this long, and has no default. */
   readonly deadlineMs?: number | undefined
   /** Abandons the transaction, unless its commit has been sent. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: AbortSignal | null | undefined
 }
 
 /** The methods of the collection handle `C` that a read-only transaction has. */

@@ -96,7 +96,7 @@ export type Filter = {
 
 export type ReadOptions = {
   /** When it aborts, the call rejects with its reason. The node also stops a query or search. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: AbortSignal | null | undefined
 }
 
 export type QueryOptions = Filter &

@@ -6,7 +6,7 @@ export type WriteOptions = {
    * If it aborts before the write is sent, the call rejects with its reason and writes nothing. A write that has been sent runs
    * to its end.
    */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: AbortSignal | null | undefined
 }
 
 export type InsertOptions = {

@@ -63,10 +63,11 @@ export function takeDropSignal(args: unknown[]): AbortSignal | undefined {
   return args.at(-1) instanceof DropSignal ? (args.pop() as DropSignal).signal : undefined
 }
 
-/** Returns the signal in a read's options. It ignores options that are not an object, such as the index that `names.map(keys.get)` passes. */
+/** Returns the signal in a read's options. As in `fetch`, null means none. It ignores options that are not an object, such as the index that `names.map(keys.get)` passes. */
 export function signalOf(options: unknown): AbortSignal | undefined {
   const signal = (options as { readonly signal?: unknown } | null | undefined)?.signal
-  if (signal === undefined || signal instanceof AbortSignal) return signal
+  if (signal === undefined || signal === null) return undefined
+  if (signal instanceof AbortSignal) return signal
   throw invalidArgument('signal must be an AbortSignal')
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { Filter, Row } from '../../api/api.ts'
-import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import { checkOptions, invalidArgument, isPlainObject, orderListError } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { OrderBy } from '../../api/schema-types.ts'
 import type { Matching, Where } from '../../api/where-types.ts'
@@ -160,6 +160,7 @@ function parseAttachments(table: Table, given: unknown, parent: string, known?: 
     const what = `${parent}.${name}`
     const options = (value === true ? {} : value) as Row
     checkOptions(what, options, known ?? (relation.isMany ? MANY_OPTIONS : ONE_OPTIONS))
+    if (Array.isArray(options['orderBy'])) throw orderListError(`${what}.orderBy`, options['orderBy'])
     return {
       relation,
       condition: and(parseCondition(relation.target, options, `${what}.`), relation.covered),
@@ -191,6 +192,32 @@ export function explainingOrder<Result>(
     throw invalidArgument(
       `orderBy cannot use a relation or its count, as '${name}' does; store the value in a field of '${table.handle.name}', and order by that`,
     )
+  })
+}
+
+/**
+ * Rewords the refusal of a call whose option `fields` or `returning` names a relation. As in `explainingOrder`, the table may have
+ * such a field, so the call is sent.
+ */
+export function explainingFields<Result>(
+  table: Table,
+  option: 'fields' | 'returning',
+  names: unknown,
+  call: Promise<Result>,
+): Promise<Result> {
+  const name = Array.isArray(names) ? (names as string[]).find((one) => table.relations.has(one)) : undefined
+  if (name === undefined) return call
+  const advice = option === 'fields' ? 'pass' : 'read the rows afterwards, and pass'
+  return rewording(
+    call,
+    invalidArgument(`${option} has '${name}', which is a relation; ${advice} with: { ${name}: true }`),
+  )
+}
+
+/** Rejects with `better` if the call is refused for an invalid argument. */
+export function rewording<Result>(call: Promise<Result>, better: Error): Promise<Result> {
+  return call.catch((error: unknown) => {
+    throw error instanceof HoldfastError && error.code === 'parameterInvalid' ? better : error
   })
 }
 

@@ -25,6 +25,8 @@ export type Declaration = {
   readonly constraints?: ConstraintCheck | undefined
   /** Set by `relate()`. Adds the handle's relations to its table in a transaction. */
   readonly withRelations?: <Table extends object>(table: Table, scope: ReadScope) => Table
+  /** Set by `relate()`. The handle's relations, by name. */
+  readonly relations?: ReadonlyMap<string, unknown>
   /** Set by `relate()`. Returns the error for a condition that tests a relation, or null. */
   readonly relationTestError?: (method: string, condition: unknown) => Error | null
 }

@@ -24,7 +24,7 @@ export async function runReadOnly(
   { deadlineMs, signal: outer }: TransactionOptions,
 ): Promise<unknown> {
   const deadline = deadlineMs === undefined ? undefined : new AbortController()
-  const signal = either(outer, deadline?.signal)
+  const signal = either(outer ?? undefined, deadline?.signal)
   let token: Promise<ReadToken | null> | undefined
   let hasEnded = false
   /** The result is null unless this read has opened the snapshot, and the node has answered it too. */

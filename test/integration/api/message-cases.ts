@@ -1,11 +1,115 @@
 /** Mistakes that the compiler reports, and messages that show the intended call. */
 import assert from 'node:assert/strict'
-import type { TableOptions } from 'holdfast'
+import type { Database, TableOptions } from 'holdfast'
 import type { Cases } from './suite.ts'
 
 const schema = { email: 'string', age: 'integer', active: 'boolean' } as const
 
+async function createShelves(db: Database, prefix: string) {
+  const shelves = await db.tables.create(`${prefix}_shelves`, { schema: { name: 'string' } })
+  const books = await db.tables.create(`${prefix}_books`, {
+    dimension: 2,
+    analyzer: 'english',
+    schema: { shelfId: 'integer' },
+  })
+  await shelves.insert([{ id: 1, name: 'top' }])
+  await books.insert([{ id: 1, shelfId: 1, vector: [1, 0], text: 'raft' }])
+  return db.tables.relate(
+    { shelves, books },
+    {
+      shelves: { books: { many: 'books', to: 'shelfId' } },
+      books: { shelf: { one: 'shelves', from: 'shelfId' } },
+    },
+  )
+}
+
 export const MESSAGE_CASES: Cases = {
+  async 'an unknown option of a related handle lists with among the valid ones'(db) {
+    const { books } = await createShelves(db, 'unknown')
+    const [wrong, query] = [{ include: { shelf: true } } as never, { vector: [1, 0], text: 'raft' }]
+    const refusal = /has no option 'include'; its options are .*\bwith\b/
+    await assert.rejects(books.get([1], wrong), refusal)
+    await assert.rejects(books.getBy({ id: 1 } as never, wrong), refusal)
+    for (const read of ['first', 'query', 'page'] as const) await assert.rejects(books[read](wrong), refusal)
+    await assert.rejects(books.search(query.vector, wrong), refusal)
+    await assert.rejects(books.hybridSearch([query.vector, query.text], wrong), refusal)
+    await assert.rejects(
+      db.transaction((tx) => tx.table(books).query(wrong)),
+      refusal,
+    )
+    const valid = {
+      where: { id: 1 },
+      filter: 'id > {n}',
+      values: { n: 0 },
+      fields: ['id'],
+      offset: 0,
+      limit: 1,
+    } as const
+    assert.equal((await books.search(query.vector, { ...valid, vectorField: 'vector', ef: 9 })).length, 1)
+    assert.equal(
+      (await books.hybridSearch([query.vector, query.text], { ...valid, weights: [1, 1], candidates: 9 }))
+        .length,
+      1,
+    )
+  },
+
+  async 'the name of a relation in a row, in returning or in fields is called a relation'(db) {
+    const { shelves } = await createShelves(db, 'nested')
+    const [row, changes] = [{ id: 2, name: 'low' }, { books: [] } as never]
+    const nested = [{ ...row, books: [] }] as never
+    const inRow = /'books' is a relation, and a write changes only/
+    await assert.rejects(shelves.insert(nested), inRow)
+    await assert.rejects(shelves.upsert(nested), inRow)
+    await assert.rejects(shelves.upsert([row], { update: changes }), inRow)
+    await assert.rejects(shelves.update([1], changes), inRow)
+    await assert.rejects(shelves.updateMany({ where: { id: 1 } }, changes), inRow)
+    await assert.rejects(
+      db.transaction((tx) => tx.table(shelves).insert(nested)),
+      inRow,
+    )
+    assert.throws(() => db.atomic().insertRows(shelves, nested), inRow)
+    const returning = ['books'] as never
+    await assert.rejects(shelves.insert([row], { returning }), /returning has 'books', which is a relation/)
+    await assert.rejects(shelves.delete([1], { returning }), /returning has 'books', which is a relation/)
+    await assert.rejects(
+      shelves.get([1], { fields: returning }),
+      /is a relation; pass with: \{ books: true \}/,
+    )
+    await assert.rejects(shelves.insert([{ ...row, color: 1 }] as never), /has no field 'color'/)
+    assert.deepEqual(await shelves.insert([row], { returning: ['name'] }), [row])
+    assert.equal(await shelves.count(), 2)
+  },
+
+  async 'an orderBy that is a list shows the object to write instead'(db) {
+    const { shelves, books } = await createShelves(db, 'listed_order')
+    const orderBy = [{ shelfId: 'asc' }, { id: 'desc' }] as never
+    const refusal = /orderBy must be one object, .* \{ shelfId: 'asc', id: 'desc' \}/
+    await assert.rejects(db.tables.get(books.name).query({ orderBy, limit: 1 }), refusal)
+    await assert.rejects(books.page({ orderBy, where: { shelf: { is: { name: 'top' } } } }), refusal)
+    await assert.rejects(shelves.first({ with: { books: { orderBy } } }), refusal)
+    await assert.rejects(books.first({ orderBy: ['id'] as never }), /as in \{ year: 'desc', title: 'asc' \}/)
+    assert.equal((await books.first({ orderBy: { shelfId: 'asc', id: 'desc' } }))?.id, 1)
+  },
+
+  async 'a signal of null is no signal'(db) {
+    const { shelves } = await createShelves(db, 'null_signal')
+    const none = { signal: null }
+    await shelves.insert([{ id: 2, name: 'low' }], none)
+    assert.equal(await shelves.count(none), 2)
+    assert.equal((await shelves.first({ ...none, with: { books: true } }))?.books.length, 1)
+    const scanned: number[] = []
+    for await (const { id } of shelves.scan(none)) scanned.push(id)
+    assert.deepEqual(scanned, [1, 2])
+    await db.keys.set('null_signal', 'a', none)
+    await db.atomic().set('null_signal', 'b').commit(none)
+    assert.equal(await db.transaction((tx) => tx.keys.get('null_signal'), none), 'b')
+    assert.equal(await db.keys.get('null_signal', none), 'b')
+    assert.equal(await db.transaction((tx) => tx.table(shelves).count(none), { ...none, readOnly: true }), 2)
+    await db.queues.get('null_signal_jobs').add(1, none)
+    assert.equal((await db.queues.get('null_signal_jobs').stats(none)).waiting, 1)
+    await assert.rejects(shelves.count({ signal: false as never }), /signal must be an AbortSignal/)
+  },
+
   async 'a violation names the where of its constraint, and dropIndex takes the options of createIndex'(db) {
     const users = await db.tables.create('partial_users', { schema })
     const options = [

@@ -22,6 +22,21 @@ async function succeed({ run }: CliNode, ...words: string[]): Promise<string> {
 }
 
 const CASES: Record<string, (node: CliNode) => Promise<void>> = {
+  async 'a remark about many columns is printed once, and one about a few with its table'(node) {
+    const tables = Array.from(
+      { length: 9 },
+      (_, at) => `CREATE TABLE t${at} (id INTEGER PRIMARY KEY, made DATETIME)`,
+    )
+    const sql = `${tables.join(';')}; CREATE TABLE u (id INTEGER PRIMARY KEY, paid DATETIME, n INTEGER); INSERT INTO u VALUES (1, NULL, 'x')`
+    const output = await succeed(node, 'import', 'sqlite', createFile(node, 'dates.db', sql), '--dry-run')
+    assert.equal(output.match(/read as UTC/g)?.length, 1)
+    assert.match(
+      output,
+      /^10 columns \(made in 9 tables, u\.paid\):\n {2}times without an offset are read as UTC/m,
+    )
+    assert.match(output, /^u:\n {2}column n: stored as string/m)
+  },
+
   async 'foreign keys become relations that compile and run'(node) {
     const dangling = 'CREATE TABLE dangling (a INT REFERENCES absent, b INT REFERENCES users (absent))'
     const path = createFile(node, 'keys.db', `${FOREIGN_KEYS}; ${dangling}`)

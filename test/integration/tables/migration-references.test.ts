@@ -159,3 +159,21 @@ test("the previous deployment's create() neither restores a reference that a ste
   await restart()
   await assert.rejects(posts.delete([2]), VIOLATION)
 })
+
+test('the previous deployment is told that a step has changed onDelete, and the new one is told nothing', async () => {
+  const { posts, comments, toPosts } = await createBlog('changed')
+  const restricting = { ...toPosts, onDelete: 'restrict' } as const
+  const restart = (reference: Reference): Promise<unknown> =>
+    db.tables.create(comments.name, { ...COMMENTS, references: [reference] })
+  const own = (): string[] => warnings.filter((warning) => warning.includes(comments.name))
+  await restart(toPosts)
+  await migrate(async () => {
+    await db.tables.dropReference(comments.name, toPosts)
+    await db.tables.addReference(comments.name, restricting)
+  })
+  await restart(restricting)
+  assert.deepEqual(own(), [])
+  await restart(toPosts)
+  assert.match(own().join(), /was changed from onDelete: 'cascade' to 'restrict', which applies/)
+  await assert.rejects(posts.delete([1]), VIOLATION)
+})

@@ -27,7 +27,7 @@ import { primaryKeyOf } from '../../../state/tables/schema.ts'
 import { idFieldOf } from '../../../state/tables/sharding.ts'
 import { toRows } from '../../../state/tables/values/row-block.ts'
 import type { Filter, QueryOptions, RowKey } from '../../api.ts'
-import { checkOptions, invalidArgument, isPlainObject } from '../../arguments.ts'
+import { checkOptions, invalidArgument, isPlainObject, orderListError } from '../../arguments.ts'
 import { type MayPack, packBlock, packRows } from '../../packed-rows.ts'
 import type { OrderBy } from '../../schema-types.ts'
 import { storedIds, visibleOutput } from '../row-keys.ts'
@@ -255,7 +255,8 @@ export function planQuery(
 
 function orderOf(orderBy: OrderBy | undefined): string {
   if (orderBy === undefined) return ''
-  if (!isPlainObject(orderBy)) throw invalidArgument(INVALID_ORDER)
+  if (!isPlainObject(orderBy))
+    throw Array.isArray(orderBy) ? orderListError('orderBy', orderBy) : invalidArgument(INVALID_ORDER)
   let text = ''
   for (const field of Object.keys(orderBy)) {
     const order: unknown = orderBy[field]

@@ -23,6 +23,7 @@ import {
   collectionNamed,
   collectionWithId,
   DELETE_ACTIONS,
+  type DeleteAction,
   type Reference as StoredReference,
 } from '../../../state/tables/catalog/collections.ts'
 import {
@@ -156,7 +157,7 @@ export function reportUndeclared(
 
 /**
  * Adds the references that the table lacks. Only a missing one requires more privileges than a reader's. Unless the call `isInStep`,
- * it returns a warning instead for each one that a migration has dropped.
+ * it returns a warning instead for each one that a migration has dropped or changed.
  */
 export async function ensureReferences(
   caller: ServiceClient,
@@ -170,15 +171,27 @@ export async function ensureReferences(
       const child = await describedCollection(call, target)
       await bindReferences(call, child)
       if (storedReference(call.catalog.known, newestVersion(call, child), declared)?.isValid) return 'present'
-      return !isInStep && wasReference(child, declared) ? 'dropped' : 'missing'
+      if (isInStep || !wasReference(child, declared)) return 'missing'
+      const change = changeOf(child.schema, declared)
+      return { successor: findReference(call.catalog.known, newestVersion(call, child), change) }
     })
-    if (state === 'dropped')
-      warnings.push(
-        `the reference from (${declared.from.join(', ')}) of '${name}' to '${declared.table}' was dropped; remove it from references, or call addReference()`,
-      )
+    if (typeof state === 'object')
+      warnings.push(formerReferenceWarning(name, declared, state.successor?.onDelete))
     if (state === 'missing') await declare(caller, name, declared, isInStep)
   }
   return warnings
+}
+
+/** `onDelete` is that of the stored reference between the same fields and tables, if there is one. */
+function formerReferenceWarning(
+  name: string,
+  declared: DeclaredReference,
+  onDelete: DeleteAction | undefined,
+): string {
+  const subject = `the reference from (${declared.from.join(', ')}) of '${name}' to '${declared.table}'`
+  return onDelete === undefined || onDelete === declared.onDelete
+    ? `${subject} was dropped; remove it from references, or call addReference()`
+    : `${subject} was changed from onDelete: '${declared.onDelete}' to '${onDelete}', which applies; update it in references`
 }
 
 function declare(

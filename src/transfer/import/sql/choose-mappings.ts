@@ -89,6 +89,7 @@ function noteOn(table: SqlTable, { name, note, effect }: Mapped, suggestion: Sug
       effect: suggestion?.effect ?? effect,
       subject: option ?? path,
       remedy: option,
+      ...(option === undefined && note !== undefined && { shared: { column: name, remark: note } }),
     },
   ]
 }

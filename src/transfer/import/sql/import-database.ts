@@ -41,7 +41,7 @@ import { locateRefusal } from '../write-batches.ts'
 import { isZoneName } from '../zone-names.ts'
 import { showDeclarations } from './declarations.ts'
 import { refuseLosses } from './losses.ts'
-import { type Loss, type Note, summarize } from './notes.ts'
+import { type Loss, type Note, showNotes, summarize } from './notes.ts'
 import { lostKey, type PlannedReference, planReferences } from './plan-references.ts'
 import { planRelations } from './plan-relations.ts'
 import { type PlanOptions, planTable, type TablePlan } from './plan-table.ts'
@@ -222,6 +222,7 @@ async function planTables(
   const tables = await selectTables(database, flags)
   const taken = new Set([...database.tables, ...rename.values()])
   const plans: TablePlan[] = []
+  const notes = new Map<string, readonly Note[]>()
   for (const [at, table] of tables.entries()) {
     const { name, exported } = table
     const ascii = name
@@ -237,13 +238,13 @@ async function planTables(
       throw invalidInput(`two tables would be named ${collection}`, 'Correct --rename.')
     reporter.progress(`${collection}: choosing the types`, at / tables.length)
     const plan = await planTable(database, table, collection, flags)
-    const notes = [
-      ...(collection === name ? [] : [`becomes the table ${collection}`]),
-      ...plan.notes.map(({ text }) => text),
-    ]
-    if (notes.length > 0) reporter.warn([`${name}:`, ...notes].map(showText).join('\n  '))
+    notes.set(name, [
+      ...(collection === name ? [] : [{ text: `becomes the table ${collection}` }]),
+      ...plan.notes,
+    ])
     plans.push(plan)
   }
+  for (const paragraph of showNotes(notes)) reporter.warn(paragraph)
   return plans.some(({ collection }) => collection === MIGRATION_JOURNAL)
     ? plans.map(withCreationTime)
     : plans

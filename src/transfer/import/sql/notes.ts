@@ -22,6 +22,8 @@ const EFFECTS = {
 /** The effects that change a value or lose a rule. Each fails the import, unless `--allow-loss` names it. */
 export const LOSSES = ['rows', 'zone', 'rounded', 'decimal', 'unique', 'default', 'rule', 'ttl'] as const
 const SUBJECTS_SHOWN_MAX = 4
+/** A remark about more columns is printed once, with a list of them. */
+const REPEATS_MAX = 4
 
 export type Effect = keyof typeof EFFECTS
 export type Loss = (typeof LOSSES)[number]
@@ -33,6 +35,8 @@ export type Note = {
   readonly subject?: string | undefined
   /** The option that avoids the difference, as a POSIX shell accepts it. */
   readonly remedy?: string | undefined
+  /** Set if the note is about one column, and other columns may have the same remark. */
+  readonly shared?: { readonly column: string; readonly remark: string }
 }
 
 export function isLoss(name: unknown): name is Loss {
@@ -43,6 +47,33 @@ export function isLoss(name: unknown): name is Loss {
 export function typeOption(path: string, type: string): string {
   const pair = `${path}=${type}`
   return `--type ${/^[\w.=:]+$/.test(pair) ? pair : `'${pair.replaceAll("'", "'\\''")}'`}`
+}
+
+/** Returns one paragraph for each table that has notes of its own, and then one for each remark that many columns share. */
+export function showNotes(tables: ReadonlyMap<string, readonly Note[]>): string[] {
+  const uses = [...tables].flatMap(([table, notes]) =>
+    notes.flatMap(({ shared }) => (shared ? { table, ...shared } : [])),
+  )
+  const common = new Map(
+    [...Map.groupBy(uses, ({ remark }) => remark)].filter(([, same]) => same.length > REPEATS_MAX),
+  )
+  const paragraphs = [...tables].map(([table, notes]) => [
+    `${table}:`,
+    ...notes
+      .filter(({ shared }) => shared === undefined || !common.has(shared.remark))
+      .map(({ text }) => text),
+  ])
+  for (const [remark, same] of common) {
+    const names = Array.from(
+      Map.groupBy(same, ({ column }) => column),
+      ([column, own]) =>
+        own.length > REPEATS_MAX
+          ? `${column} in ${own.length} tables`
+          : own.map(({ table }) => `${table}.${column}`),
+    )
+    paragraphs.push([`${same.length} columns (${names.flat().join(', ')}):`, remark])
+  }
+  return paragraphs.filter((lines) => lines.length > 1).map((lines) => lines.map(showText).join('\n  '))
 }
 
 /** One entry for each effect, however large the schema. Null if no note has an effect. */
