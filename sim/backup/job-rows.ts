@@ -24,7 +24,6 @@ export function applicationOf(cluster: SimCluster, name: string): Application {
   const unused = {
     pace: 1,
     leaseMs: LEASE_MS,
-    hasOrderedSessions: true,
     hasLargeReplies: false,
     onKey: () => {},
   }

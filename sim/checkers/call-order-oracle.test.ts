@@ -10,15 +10,12 @@ function pipeline(...calls: readonly (readonly [CallKind, CallOutcome])[]): Call
   return oracle
 }
 
-test('only consecutive concurrent writes may leave the call order', () => {
-  assert.equal(
-    pipeline(['concurrentWrite', 2], ['concurrentWrite', 1], ['read', 2]).checkFinal(['#1', '#0']),
-    3,
-  )
+test('a call that leaves the call order is detected', () => {
+  assert.equal(pipeline(['write', 1], ['write', 2], ['read', 2]).checkFinal(['#0', '#1']), 3)
   assert.throws(() => pipeline(['write', 2], ['write', 1]), /call order/)
   assert.throws(() => pipeline(['read', 2], ['write', 'unknown'], ['read', 1]), /call order/)
-  assert.throws(() => pipeline(['read', 1], ['concurrentWrite', 1]), /call order/)
-  assert.throws(() => pipeline(['concurrentWrite', 2], ['concurrentWrite', 1], ['read', 1]), /call order/)
+  assert.throws(() => pipeline(['read', 1], ['write', 1]), /call order/)
+  assert.throws(() => pipeline(['write', 1], ['write', 2], ['read', 1]), /call order/)
 })
 
 test('a stale read and a changed element are detected', () => {

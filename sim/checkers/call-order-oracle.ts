@@ -7,8 +7,7 @@
  */
 import assert from 'node:assert/strict'
 
-/** Consecutive `concurrentWrite` calls of a handle may take effect in any order. */
-export type CallKind = 'read' | 'write' | 'concurrentWrite'
+export type CallKind = 'read' | 'write'
 export type CallOutcome = number | 'unknown' | 'refused'
 
 export type ListCall = {
@@ -26,8 +25,6 @@ type Handle = {
   readonly unchecked: ListCall[]
   /** The latest state that a checked call saw. */
   latest: Observation
-  /** The value of `latest` before the current run of concurrent writes. */
-  barrier: Observation
 }
 
 export class CallOrderOracle {
@@ -40,7 +37,7 @@ export class CallOrderOracle {
     const name = `${label}#${this.#calls.length}`
     const call = { name, kind, handle, lengthMin: this.#length, outcome: null }
     const start = { name: 'the start', length: 0 }
-    const state = this.#handles.get(handle) ?? { unchecked: [], latest: start, barrier: start }
+    const state = this.#handles.get(handle) ?? { unchecked: [], latest: start }
     this.#handles.set(handle, state)
     this.#calls.push(call)
     state.unchecked.push(call)
@@ -83,15 +80,13 @@ export class CallOrderOracle {
 
 function checkOrder(handle: Handle, call: ListCall): void {
   const { name, kind, outcome, lengthMin } = call
-  if (typeof outcome === 'number') {
-    const seen = kind === 'read' ? outcome : outcome - 1
-    const earlier = kind === 'concurrentWrite' ? handle.barrier : handle.latest
-    assert(
-      seen >= earlier.length,
-      `${call.handle} broke its call order: ${name} saw ${seen} elements after ${earlier.name} returned ${earlier.length}`,
-    )
-    assert(seen >= lengthMin, `${name} is stale: it saw ${seen} of ${lengthMin} elements`)
-    if (outcome > handle.latest.length) handle.latest = { name, length: outcome }
-  }
-  if (kind !== 'concurrentWrite') handle.barrier = handle.latest
+  if (typeof outcome !== 'number') return
+  const seen = kind === 'read' ? outcome : outcome - 1
+  const { latest } = handle
+  assert(
+    seen >= latest.length,
+    `${call.handle} broke its call order: ${name} saw ${seen} elements after ${latest.name} returned ${latest.length}`,
+  )
+  assert(seen >= lengthMin, `${name} is stale: it saw ${seen} of ${lengthMin} elements`)
+  if (outcome > latest.length) handle.latest = { name, length: outcome }
 }

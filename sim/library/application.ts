@@ -15,8 +15,6 @@ export type LibraryWorld = {
   /** Scales the pauses between calls. */
   readonly pace: number
   readonly leaseMs: number
-  /** False if the cluster version may be too low to order resent writes. */
-  readonly hasOrderedSessions: boolean
   readonly hasLargeReplies: boolean
   /** Needs cluster version 5. */
   readonly hasLanguages?: boolean

@@ -73,7 +73,7 @@ export class BlockingPops implements LibraryWorkload {
         !isUnlimited || code !== 'deadlineExceeded',
         'a BLPOP without a timeout rejected with deadlineExceeded',
       )
-      if (failure === 'unknown' && !(isUnlimited && world.hasOrderedSessions)) this.#oracle.popUnanswered()
+      if (failure === 'unknown' && !isUnlimited) this.#oracle.popUnanswered()
     }
   }
 }

@@ -71,11 +71,9 @@ export class LibraryClients {
             ...(world.hasLanguages === true && { languages: new Languages(world) }),
             ...(world.hasShardedTables === true && FOCUSED.buckets(world)),
             ...(world.changesNames && { names: new NameChanges(world) }),
-            ...(world.hasOrderedSessions && {
-              ...FOCUSED.transactions(slower),
-              ...FOCUSED.integrity(slower),
-              counters: new Counters(world),
-            }),
+            ...FOCUSED.transactions(slower),
+            ...FOCUSED.integrity(slower),
+            counters: new Counters(world),
             drains: this.#drains,
           }
   }

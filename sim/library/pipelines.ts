@@ -73,13 +73,9 @@ export class Pipelines implements LibraryWorkload {
   }
 
   async #call({ name }: Application, db: Database, method: Method): Promise<void> {
-    const call = this.#oracle.begin(name, this.#kindOf(method), method)
+    const kind: CallKind = method === 'llen' || method === 'lrange' ? 'read' : 'write'
+    const call = this.#oracle.begin(name, kind, method)
     this.#oracle.end(call, await this.#send(db, method, call.name).then(Number, failureOf))
-  }
-
-  #kindOf(method: Method): CallKind {
-    if (method === 'llen' || method === 'lrange') return 'read'
-    return this.#world.hasOrderedSessions ? 'write' : 'concurrentWrite'
   }
 
   /** Resolves with the list's length. */

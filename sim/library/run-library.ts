@@ -56,7 +56,6 @@ export async function runLibrary(
         pace: 1,
         leaseMs: 600,
         onKey: (key) => keys.push(key),
-        hasOrderedSessions: true,
         hasLanguages: true,
         changesNames: true,
         hasLargeReplies: random.chance(0.4),

@@ -22,7 +22,6 @@ export function startSeedClients(
       pace: PACE,
       leaseMs: 3_000,
       hasShardedTables: plan.hasShardedTables,
-      hasOrderedSessions: !plan.faults.weights.has('rollingUpgrade'),
       // A store that fetches one record at a time would take too long for each large reply.
       hasLargeReplies: plan.groupOptions.store?.ioBatches === undefined && random.chance(0.5),
     },

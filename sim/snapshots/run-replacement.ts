@@ -77,7 +77,6 @@ class ReplacementRun {
         stopping: this.#stopping.signal,
         pace: 1,
         leaseMs: 0,
-        hasOrderedSessions: true,
         hasLargeReplies: false,
         onKey: () => {},
       },
