@@ -1,4 +1,4 @@
-/** Snapshots, exports and cluster state of earlier releases remain usable (test/compatibility/fixtures). */
+/** Snapshots, exports and cluster state of earlier releases remain usable. release-ends.test.ts has the oldest and the newest format. */
 
 import assert from 'node:assert/strict'
 import { globSync, rmSync } from 'node:fs'
@@ -8,11 +8,6 @@ import { CLUSTER_VERSION_MAX } from '../../../src/base/format-versions.ts'
 import { HOLD_FILE } from '../../../src/server/control/upgrade/version-hold.ts'
 import { withClients, withDatabase, withRedis } from '../../compatibility/fixtures/clients.ts'
 import { environmentOf, FIXTURES } from '../../compatibility/fixtures/contents.ts'
-import {
-  ARTICLES_AT_END,
-  ARTICLES_AT_SNAPSHOT,
-  readArticles,
-} from '../../compatibility/fixtures/format-4-data.ts'
 import {
   checkState,
   NOTES_AT_END,
@@ -26,37 +21,11 @@ import { checkCaselessUsers } from '../../compatibility/fixtures/unique-options.
 import { extract } from '../extract-fixture.ts'
 import { runHoldfast, startNodeProcess, temporaryDirectory } from '../holdfast-process.ts'
 import { succeeded } from '../milvus-client.ts'
+import { EXPORT_FIXTURES, restoreSnapshotAndImport } from './release-cases.ts'
 
-for (const fixture of [
-  'format-4',
-  'format-5',
-  'format-6',
-  'format-7',
-  'format-8',
-  'format-9',
-  'format-10',
-  'format-11',
-])
-  test(`${fixture}: the snapshot is restored and the export is imported`, async (t) => {
-    const data = await extract(t, fixture, 'data')
-    await startNodeProcess(t, data)
-    for (const command of [
-      'snapshot restore articles base --to restored --to-database library',
-      `import ${await extract(t, fixture, 'export')} --table imported`,
-    ]) {
-      const { code, err } = await runHoldfast(t, [
-        ...command.split(' '),
-        '--database=library',
-        '--data-dir',
-        data,
-      ])
-      assert.equal(code, 0, err)
-    }
-    await withRedis(data, {}, async (redis) => {
-      assert.deepEqual(await readArticles(redis, 'restored'), ARTICLES_AT_SNAPSHOT)
-      assert.deepEqual(await readArticles(redis, 'imported'), ARTICLES_AT_END)
-    })
-  })
+for (const fixture of EXPORT_FIXTURES.others)
+  test(`${fixture}: the snapshot is restored and the export is imported`, (t) =>
+    restoreSnapshotAndImport(t, fixture))
 
 for (const [fixture, check] of [
   ['state-7', checkAltered],
