@@ -1,11 +1,15 @@
 /**
- * The applications of both releases during an upgrade or a rollback. Each runs while some node has its release, with a handle
- * that lists all nodes. No call may fail, and each must apply exactly once.
+ * The applications of both releases during an upgrade or a rollback, each with a handle that lists all nodes. No call may fail,
+ * and each must apply exactly once.
+ *
+ * If the releases have the same version of the library's calls, both applications run throughout, so each library meets the nodes
+ * of both. Otherwise an application runs only while some node has its release.
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { CALL_RELEASE } from '../../../src/base/version.ts'
 import * as current from '../../../src/index.ts'
-import { importFromRelease, LATEST_RELEASE } from '../../../tools/previous-release.ts'
+import { importFromRelease, type PreviousRelease } from '../../../tools/previous-release.ts'
 import { type Release, type UpgradeNode, until } from './upgrade-cluster.ts'
 
 type Library = Pick<typeof current, 'connect' | 'increment'>
@@ -13,7 +17,6 @@ type Library = Pick<typeof current, 'connect' | 'increment'>
 const ROUNDS_PER_STEP = 3
 const PAUSE_MS = 50
 const TOTALS = { schema: { n: 'integer' } } as const
-const previous = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as Library
 
 /** `credentials` is the part of the URL before the hosts. */
 export function urlOf(nodes: readonly UpgradeNode[], credentials = ''): string {
@@ -24,6 +27,8 @@ export class LibraryLoads {
   /** The longest round of any application. A round has about ten calls. */
   longestRoundMs = 0
   readonly #url: string
+  readonly #previous: PreviousRelease
+  readonly #runsBoth: boolean
   readonly #releases = new Map<UpgradeNode, Release>()
   readonly #running = new Map<Release, { readonly done: Promise<void>; readonly state: LoadState }>()
   #started = 0
@@ -33,13 +38,17 @@ export class LibraryLoads {
   /** The nodes run the previous release. */
   constructor(nodes: readonly UpgradeNode[], credentials = '') {
     this.#url = urlOf(nodes, credentials)
+    this.#previous = nodes[0]?.previous ?? assert.fail('there is no node')
+    this.#runsBoth = this.#previous.name.localeCompare(CALL_RELEASE, 'en', { numeric: true }) >= 0
     for (const node of nodes) this.#releases.set(node, 'previous')
     this.#start('previous')
+    if (this.#runsBoth) this.#start('current')
   }
 
-  /** Runs `restart`, which moves the node to `release`. An application stops before its last node, and starts after its first. */
+  /** Runs `restart`, which moves the node to `release`. Unless both applications run, one stops before its last node, and starts after its first. */
   async move(node: UpgradeNode, release: Release, restart: () => Promise<void>): Promise<void> {
     this.#releases.set(node, release)
+    if (this.#runsBoth) return restart()
     for (const other of this.#running.keys())
       if (![...this.#releases.values()].includes(other)) await this.#stop(other)
     await restart()
@@ -64,15 +73,22 @@ export class LibraryLoads {
 
   /** Checks that the applications have lost none of each other's increments. They must have stopped. */
   async verify(url: string = this.#url): Promise<void> {
-    const { connect } = [...this.#releases.values()].includes('current') ? current : previous
+    const { connect } = await this.#libraryOf(
+      [...this.#releases.values()].includes('current') ? 'current' : 'previous',
+    )
     await using db = await connect(url)
     assert.deepEqual(await db.tables.get('totals', TOTALS).get([1]), [{ id: 1, n: this.#total }])
   }
 
+  async #libraryOf(release: Release): Promise<Library> {
+    return release === 'current'
+      ? current
+      : ((await importFromRelease(this.#previous, 'src/index.ts')) as Library)
+  }
+
   #start(release: Release): void {
     const state = { rounds: 0, isStopped: false }
-    const library = release === 'current' ? current : previous
-    this.#running.set(release, { state, done: this.#run(library, `load_${++this.#started}`, state) })
+    this.#running.set(release, { state, done: this.#run(release, `load_${++this.#started}`, state) })
   }
 
   async #stop(release: Release): Promise<void> {
@@ -82,7 +98,8 @@ export class LibraryLoads {
     await done
   }
 
-  async #run({ connect, increment }: Library, name: string, state: LoadState): Promise<void> {
+  async #run(release: Release, name: string, state: LoadState): Promise<void> {
+    const { connect, increment } = await this.#libraryOf(release)
     await using db = await connect(this.#url, { deadlineMs: 120_000 })
     const totals = await db.tables.create('totals', TOTALS)
     await totals.insert([{ id: 1, n: 0 }], { onConflict: 'ignore' })

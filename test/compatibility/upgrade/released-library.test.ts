@@ -1,4 +1,7 @@
-/** A node serves only the library and the CLI of its own release. Any other gets an error that names both releases. */
+/**
+ * A node serves the library and the CLI of the releases that have its version of the calls, which the latest release does. Any other
+ * gets an error that names both releases.
+ */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
@@ -10,6 +13,7 @@ import {
   RELEASE_0_5,
   RELEASE_0_8,
   RELEASE_0_10,
+  RELEASE_0_11,
 } from '../../../tools/previous-release.ts'
 import { runHoldfast } from '../../integration/holdfast-process.ts'
 import { urlOf } from './library-load.ts'
@@ -19,25 +23,74 @@ const TOO_OLD = new RegExp(
   `runs release ${HOLDFAST_VERSION}, and the library or CLI is older than release 0.12`,
 )
 
-for (const earlier of [RELEASE_0_5, RELEASE_0_8, LATEST_RELEASE])
+for (const earlier of [RELEASE_0_5, RELEASE_0_8, RELEASE_0_11])
   test(`from ${earlier.name}: a node of the current release refuses that release's connect() and CLI, and locks out its open()`, async (t) => {
     const library = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
     const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
     await node.start('current')
     await assert.rejects(library.connect(urlOf([node])), { message: TOO_OLD })
-    if (earlier !== LATEST_RELEASE) return
+    if (earlier !== RELEASE_0_11) return
     await assert.rejects(library.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
     const words = ['tables', 'list', '--data-dir', node.directory]
     assert.match((await runHoldfast(t, words, { main: entryPointOf(earlier) })).err, TOO_OLD)
   })
 
-for (const earlier of [RELEASE_0_5, RELEASE_0_10, LATEST_RELEASE])
+for (const earlier of [RELEASE_0_5, RELEASE_0_10, RELEASE_0_11])
   test(`from ${earlier.name}: a node of that release is refused by the current connect() and CLI, and locks out its open()`, async (t) => {
     const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
     await node.start('previous')
     const message = new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${earlier.name}`)
     await assert.rejects(current.connect(urlOf([node])), { code: 'clusterVersionTooLow', message })
-    if (earlier !== LATEST_RELEASE) return
+    if (earlier !== RELEASE_0_11) return
     await assert.rejects(current.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
     assert.match(await node.cli('tables', 'list'), message)
   })
+
+test('in a cluster with release 0.11.0, each library tries a node of the other release until its deadline', async (t) => {
+  const library = (await importFromRelease(RELEASE_0_11, 'src/index.ts')) as typeof current
+  const [older, newer] = (await createNodes(t, RELEASE_0_11, 2)) as [UpgradeNode, UpgradeNode]
+  await older.start('previous')
+  await newer.start('current', `--join=127.0.0.1:${older.ports.peer}`)
+  // The address could also lead to a node of the library's own release.
+  const options = { deadlineMs: 3_000 }
+  await assert.rejects(current.connect(urlOf([older]), options), {
+    message: new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${RELEASE_0_11.name}`),
+  })
+  await assert.rejects(library.connect(urlOf([newer]), options), { message: TOO_OLD })
+})
+
+/** Makes the calls whose form on the wire differs between the latest release and this one. */
+async function assertServed(library: typeof current, node: UpgradeNode): Promise<void> {
+  await using db = await library.connect(urlOf([node]))
+  const notes = await db.tables.create('notes', { schema: { n: 'integer' } })
+  const rows = [1, 2].map((id) => ({ id, n: 0 }))
+  await notes.insert(rows)
+
+  // This library sends concurrent reads as one batch, which release 0.12 refuses because of the page.
+  const [page, found, count] = await Promise.all([notes.page({ limit: 9 }), notes.get([2]), notes.count()])
+  assert.deepEqual([page.rows, found, count], [rows, [rows[1]], 2])
+
+  // After the first update, this library assumes that a row exists. The node must refuse the commit if the row is absent.
+  const update = (id: number): Promise<number> =>
+    db.transaction((tx) => tx.table(notes).update([id], { n: 1 }))
+  assert.deepEqual([await update(1), await update(2), await update(3)], [1, 1, 0])
+  assert.equal(await notes.count({ where: { n: 1 } }), 2)
+}
+
+test(`from ${LATEST_RELEASE.name}: a node of the current release serves that release's connect() and CLI, and locks out its open()`, async (t) => {
+  const library = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof current
+  const [node] = (await createNodes(t, LATEST_RELEASE, 1)) as [UpgradeNode]
+  await node.start('current')
+  await assertServed(library, node)
+  await assert.rejects(library.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
+  const words = ['tables', 'list', '--data-dir', node.directory]
+  assert.match((await runHoldfast(t, words, { main: entryPointOf(LATEST_RELEASE) })).out, /\bnotes\b/)
+})
+
+test(`from ${LATEST_RELEASE.name}: a node of that release serves the current connect() and CLI, and locks out its open()`, async (t) => {
+  const [node] = (await createNodes(t, LATEST_RELEASE, 1)) as [UpgradeNode]
+  await node.start('previous')
+  await assertServed(current, node)
+  await assert.rejects(current.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
+  assert.match(await node.cli('tables', 'list'), /\bnotes\b/)
+})

@@ -2,11 +2,9 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { CLUSTER_VERSION_MAX as NEWEST } from '../../../src/base/format-versions.ts'
-import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
-import { connect } from '../../../src/index.ts'
-import { importFromRelease, LATEST_RELEASE as PREVIOUS } from '../../../tools/previous-release.ts'
+import { LATEST_RELEASE as PREVIOUS, RELEASE_0_11 } from '../../../tools/previous-release.ts'
 import { withClients } from '../fixtures/clients.ts'
-import { LibraryLoads, urlOf } from './library-load.ts'
+import { LibraryLoads } from './library-load.ts'
 import { createNodes, type Release, type UpgradeNode, until } from './upgrade-cluster.ts'
 import { createCollection, UpgradeLoad } from './upgrade-load.ts'
 
@@ -83,11 +81,6 @@ async function startLoadedCluster(t: TestContext): Promise<LoadedCluster> {
   }
 }
 
-/** In a cluster, a library tries until its deadline, because the address could also lead to a node of its own release. */
-function assertRefused(connectTo: typeof connect, node: UpgradeNode, message: RegExp): Promise<void> {
-  return assert.rejects(connectTo(urlOf([node]), { deadlineMs: 3_000 }), { message })
-}
-
 function untilBlockedBy(node: UpgradeNode, reason: string): Promise<void> {
   return until(reason, async () => (await node.status()).upgrade?.blockers.toSorted().join() === reason)
 }
@@ -96,18 +89,7 @@ async function upgradeInTurn(t: TestContext): Promise<void> {
   const { clusterVersion } = PREVIOUS
   const cluster = await startLoadedCluster(t)
   const [n1, n2, n3] = cluster.nodes
-  await assertRefused(
-    connect,
-    n1,
-    new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${PREVIOUS.name}`),
-  )
   await cluster.restart(n1, 'SIGTERM', 'current', `--snapshot-store=${n1.directory}-snapshots`)
-  const released = (await importFromRelease(PREVIOUS, 'src/index.ts')) as { connect: typeof connect }
-  await assertRefused(
-    released.connect,
-    n1,
-    new RegExp(`runs release ${HOLDFAST_VERSION}, and the library or CLI is older`),
-  )
   await n1.cli('cluster', 'move', '0-2000', '2', '--wait')
   await until(
     'slots move in the mixed cluster',
@@ -203,19 +185,20 @@ test('a single node can roll back while its version is held', async (t) => {
   await assertLarge(node, 'before', 'held')
 })
 
-test('a single node and its application are upgraded together, and the rows stay writable', async (t) => {
-  const [node] = (await createNodes(t, PREVIOUS, 1)) as [UpgradeNode]
-  await node.start('previous')
-  const applications = new LibraryLoads([node])
-  t.after(() => applications.stop())
-  await applications.progress()
-  const stoppedMs = performance.now()
-  await applications.move(node, 'current', () => node.stop('SIGTERM').then(() => node.start('current')))
-  await applications.progress()
-  t.diagnostic(
-    `the new application finished its first rounds ${Math.round(performance.now() - stoppedMs)} ms after the old one was stopped`,
-  )
-  await applications.stop()
-  await applications.verify()
-  assert.equal(await node.version(), NEWEST)
-})
+for (const earlier of [RELEASE_0_11, PREVIOUS])
+  test(`from ${earlier.name}: a single node and its application are upgraded, and the rows stay writable`, async (t) => {
+    const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
+    await node.start('previous')
+    const applications = new LibraryLoads([node])
+    t.after(() => applications.stop())
+    await applications.progress()
+    const stoppedMs = performance.now()
+    await applications.move(node, 'current', () => node.stop('SIGTERM').then(() => node.start('current')))
+    await applications.progress()
+    t.diagnostic(
+      `the new application finished its first rounds ${Math.round(performance.now() - stoppedMs)} ms after the upgrade began`,
+    )
+    await applications.stop()
+    await applications.verify()
+    assert.equal(await node.version(), NEWEST)
+  })

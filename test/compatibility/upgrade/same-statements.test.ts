@@ -1,6 +1,6 @@
 /**
  * Runs the same random statements in every call form on a node of this build and on one of the previous release, and compares the results,
- * the error codes and the stored rows. statement-runner.ts translates the calls whose meaning has changed.
+ * the error codes and the stored rows.
  * `SEED` is the first seed, `SEEDS` their number, and `STEPS` the length of each run.
  */
 import assert from 'node:assert/strict'
@@ -25,7 +25,7 @@ const SCHEMA_CHANGE_INTERVAL = 45
 
 const released = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof current
 
-/** The clients of this build's node and of the released node. Each step draws a pair. A node serves only its own library. */
+/** The clients of this build's node and of the released node. Each step draws a pair. A `foreign` client has the library of the other release. */
 const CLIENT_PAIRS = [
   ['open()', 'open()'],
   ['open()', 'open()'],
@@ -33,12 +33,13 @@ const CLIENT_PAIRS = [
   ['connect()', 'connect()'],
   ['connect()', 'open()'],
   ['open()', 'connect()'],
+  ['foreign connect()', 'open()'],
+  ['open()', 'foreign connect()'],
 ] as const
 type Clients = Readonly<Record<(typeof CLIENT_PAIRS)[number][number], current.Database>>
 type Side = { readonly runner: StatementRunner; readonly clients: Clients }
 
 const OPTIONS = {
-  strict: true,
   onLog: (entry: current.LogEntry) => entry.level === 'error' && console.error(entry),
 } as const
 
@@ -50,12 +51,17 @@ async function startSide(
   const dataDir = await temporaryDirectory(t)
   const db = stack.use(await library.open({ dataDir, listen: { redis: 0, milvus: 0 }, ...OPTIONS }))
   const url = `holdfast://127.0.0.1:${db.endpoints.redis?.port}`
-  const clients = { 'open()': db, 'connect()': stack.use(await library.connect(url, OPTIONS)) }
+  const foreign = library === current ? released : current
+  const clients = {
+    'open()': db,
+    'connect()': stack.use(await library.connect(url, OPTIONS)),
+    'foreign connect()': stack.use(await foreign.connect(url, OPTIONS)),
+  }
   await createTables(db, db.endpoints.milvus?.port ?? assert.fail())
   return { runner: new StatementRunner(), clients }
 }
 
-/** A gateway without replicas must read every row from the data node of the other release. Both clients use `connect()`. */
+/** A gateway without replicas must read every row from the data node of the other release. All clients are one `connect()` handle. */
 async function startMixedSide(
   t: TestContext,
   stack: AsyncDisposableStack,
@@ -69,7 +75,10 @@ async function startMixedSide(
   const library = gatewayRelease === 'current' ? current : released
   const db = stack.use(await library.connect(urlOf([gateway]), OPTIONS))
   await createTables(db, gateway.ports.milvus)
-  return { runner: new StatementRunner(), clients: { 'open()': db, 'connect()': db } }
+  return {
+    runner: new StatementRunner(),
+    clients: { 'open()': db, 'connect()': db, 'foreign connect()': db },
+  }
 }
 
 const show = (value: unknown): string =>

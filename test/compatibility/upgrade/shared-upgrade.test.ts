@@ -1,4 +1,4 @@
-/** Two releases on one directory with `shared: true`. The owner serves only the processes of its own release. */
+/** Two releases on one directory with `shared: true`. The owner serves the processes of the latest release, and none older. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -11,9 +11,10 @@ import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
 import { open } from '../../../src/index.ts'
 import {
   checkoutOf,
+  LATEST_RELEASE,
   type PreviousRelease,
   RELEASE_0_10,
-  LATEST_RELEASE as release,
+  RELEASE_0_11,
 } from '../../../tools/previous-release.ts'
 import { runHoldfast, temporaryDirectory } from '../../integration/holdfast-process.ts'
 import { until } from './upgrade-cluster.ts'
@@ -47,45 +48,59 @@ async function versionOf(t: TestContext, dataDir: string): Promise<number> {
   return Number(/cluster version (\d+)/.exec(out)?.[1])
 }
 
-for (const first of ['newer', 'older'])
-  test(`from ${release.name}: an attached older process holds the cluster version, and the ${first} process exits first`, async (t) => {
-    const dataDir = await temporaryDirectory(t)
-    const [owner, older] = [
-      await startReleased(t, release, dataDir),
-      await startReleased(t, release, dataDir),
-    ]
-    // Suspend the older process until this one has won the election.
-    older.child.kill('SIGSTOP')
-    await owner.close()
-    const opening = open({ dataDir, shared: true, onLog: () => {} })
-    await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
-    older.child.kill('SIGCONT')
-    await using db = await opening
-    assert.match(
-      await older.increment(),
-      new RegExp(`runs release ${HOLDFAST_VERSION}, and the library or CLI is older`),
-    )
-    assert.equal(await versionOf(t, dataDir), release.clusterVersion)
-    if (first === 'older') {
+for (const release of [RELEASE_0_11, LATEST_RELEASE])
+  for (const first of ['newer', 'older'])
+    test(`from ${release.name}: an attached older process holds the cluster version, and the ${first} process exits first`, async (t) => {
+      const dataDir = await temporaryDirectory(t)
+      const [owner, older] = [
+        await startReleased(t, release, dataDir),
+        await startReleased(t, release, dataDir),
+      ]
+      // Suspend the older process until this one has won the election.
+      older.child.kill('SIGSTOP')
+      await owner.close()
+      const opening = open({ dataDir, shared: true, onLog: () => {} })
+      await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
+      older.child.kill('SIGCONT')
+      await using db = await opening
+      const isServed = release === LATEST_RELEASE
+      assert.match(
+        await older.increment(),
+        isServed ? /^3$/ : new RegExp(`runs release ${HOLDFAST_VERSION}, and the library or CLI is older`),
+      )
+      assert.equal(await versionOf(t, dataDir), release.clusterVersion)
+      if (first === 'older') {
+        await older.close()
+        await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
+        return
+      }
+      await db.close()
+      const count = isServed ? '4' : '3'
+      assert.equal(await older.increment(), count)
       await older.close()
-      await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
-      return
-    }
-    await db.close()
-    assert.equal(await older.increment(), '3')
-    await older.close()
-    await using alone = await open({ dataDir, shared: true })
-    assert.equal(await alone.keys.get('n'), '3')
-    assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
-  })
+      await using alone = await open({ dataDir, shared: true })
+      assert.equal(await alone.keys.get('n'), count)
+      assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
+    })
 
-test(`from ${release.name}: open() fails while an older process owns the directory, and succeeds after it has exited`, async (t) => {
+test(`from ${LATEST_RELEASE.name}: open() attaches to an older owner, and raises the version when it takes over`, async (t) => {
   const dataDir = await temporaryDirectory(t)
-  const owner = await startReleased(t, release, dataDir)
+  const owner = await startReleased(t, LATEST_RELEASE, dataDir)
+  await using db = await open({ dataDir, shared: true, onLog: () => {} })
+  assert.equal(await db.keys.increment('n'), 2)
+  assert.equal(await owner.increment(), '3')
+  await owner.close()
+  assert.equal(await db.keys.increment('n'), 4)
+  await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
+})
+
+test(`from ${RELEASE_0_11.name}: open() fails while an older process owns the directory, and succeeds after it has exited`, async (t) => {
+  const dataDir = await temporaryDirectory(t)
+  const owner = await startReleased(t, RELEASE_0_11, dataDir)
   const options = { dataDir, shared: true, onLog: () => {} }
   await assert.rejects(open(options), {
     code: 'clusterVersionTooLow',
-    message: new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${release.name}`),
+    message: new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${RELEASE_0_11.name}`),
   })
   assert.equal(await owner.increment(), '2')
   await owner.close()

@@ -36,35 +36,9 @@ const handleOf = ({ tables }: Database, { table, isTyped }: Statement): Collecti
 const invoke = (target: object, method: string, args: readonly unknown[]): unknown =>
   Reflect.apply(Reflect.get(target, method) as () => unknown, target, args)
 
-/** Whether the handle or commit is that of release 0.11, which passes conditions to `update` and `delete`. */
-const isReleased = (target: object): boolean => !('deleteMany' in target || 'deleteManyRows' in target)
-
-function methodOn(target: object, { method, args }: Statement, suffix = ''): string {
+function methodOf({ method, args }: Statement, suffix = ''): string {
   const hasCondition = (method === 'update' || method === 'delete') && !Array.isArray(args[0])
-  return `${method}${hasCondition && !isReleased(target) ? 'Many' : ''}${suffix}`
-}
-
-/** Spells out the defaults that have changed since release 0.11: an insert refuses a taken ID, and an upsert is by the key. */
-function withNewDefaults(statement: Statement): Statement {
-  const { table, method, isTyped, args } = statement
-  const { id, shardBy = 'id' } = table.options
-  const defaults =
-    method === 'upsert'
-      ? { by: [...new Set([shardBy, 'id'])] }
-      : method === 'insert' && !(isTyped && id === 'auto') && { onConflict: 'error' }
-  return defaults ? { ...statement, args: [args[0], { ...defaults, ...(args[1] as object) }] } : statement
-}
-
-/** Release 0.11 returns the rows of a `get` in key order. */
-function inListOrder(rows: readonly Row[], keys: readonly unknown[]): Row[] {
-  const isKeyOf = (row: Row, key: unknown): boolean =>
-    Object.entries(isPlainObject(key) ? key : { id: key }).every(([name, value]) =>
-      typeof value === 'string'
-        ? value === row[name]
-        : Number.isInteger(Number(value)) && BigInt(value as number) === BigInt(row[name] as number),
-    )
-  const positionOf = (row: Row): number => keys.findIndex((key) => isKeyOf(row, key))
-  return rows.toSorted((left, right) => positionOf(left) - positionOf(right))
+  return `${method}${hasCondition ? 'Many' : ''}${suffix}`
 }
 
 function sorted<Item>(items: readonly Item[], keyOf: (item: Item) => string): Item[] {
@@ -126,22 +100,13 @@ export class StatementRunner {
   }
 
   async #call(handle: object, statement: Statement): Promise<unknown> {
-    const args = this.#argumentsOf(isReleased(handle) ? withNewDefaults(statement) : statement)
-    const result = await invoke(handle, methodOn(handle, statement), args)
-    const isInKeyOrder = statement.method === 'get' && isReleased(handle)
-    return this.#resultOf(
-      statement,
-      isInKeyOrder ? inListOrder(result as Row[], args[0] as unknown[]) : result,
-    )
+    return this.#resultOf(statement, await invoke(handle, methodOf(statement), this.#argumentsOf(statement)))
   }
 
   async #commit(db: Database, statements: readonly Statement[], key: string | null): Promise<Outcome> {
     const commit = db.atomic()
     for (const one of statements)
-      invoke(commit, methodOn(commit, one, 'Rows'), [
-        handleOf(db, one),
-        ...this.#argumentsOf(isReleased(commit) ? withNewDefaults(one) : one),
-      ])
+      invoke(commit, methodOf(one, 'Rows'), [handleOf(db, one), ...this.#argumentsOf(one)])
     if (key !== null) commit.command('incr', key)
     const result = await commit.commit()
     if (!result.ok) return { results: [], end: result }

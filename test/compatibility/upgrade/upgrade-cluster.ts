@@ -25,13 +25,13 @@ export class UpgradeNode {
   readonly id: string
   readonly directory: string
   readonly ports: Ports
+  readonly previous: PreviousRelease
   readonly #t: TestContext
-  readonly #previous: PreviousRelease
   readonly #processes: HoldfastProcess[] = []
 
   constructor(t: TestContext, previous: PreviousRelease, id: string, root: string, ports: Ports) {
     this.#t = t
-    this.#previous = previous
+    this.previous = previous
     this.id = id
     this.directory = join(root, id)
     this.ports = ports
@@ -93,7 +93,7 @@ export class UpgradeNode {
   #spawn(release: Release, flags: readonly string[]): HoldfastProcess {
     const ports = Object.entries(this.ports).map(([name, port]) => `--${name}-port=${port}`)
     const words = ['start', `--node-id=${this.id}`, `--data-dir=${this.directory}`, ...ports, ...flags]
-    const earlier = release === 'previous' ? this.#previous : release
+    const earlier = release === 'previous' ? this.previous : release
     const started = startHoldfast(
       this.#t,
       words,
