@@ -32,7 +32,6 @@ const WORKLOAD: KeyWorkload = {
   requestTimeoutMs: 3_000,
 }
 const POLL_MS = 20
-const LAST_READ_MS_MAX = 10_000
 
 const clock = createNodeClock()
 const network = createNodeNetwork()
@@ -88,11 +87,14 @@ export class HistoryClients {
     await Promise.all(this.#clients.map((client) => client.done.catch(() => undefined)))
   }
 
-  /** Ends every history with a read of all its keys through this node. Returns false if the node does not answer. */
-  async readAllKeys(node: { readonly id: string; readonly redis: Endpoint }): Promise<boolean> {
+  /** Ends every history with a read of all its keys through this node. Returns false if the node does not answer in time. */
+  async readAllKeys(
+    node: { readonly id: string; readonly redis: Endpoint },
+    timeoutMs: number,
+  ): Promise<boolean> {
     const client = new RedisClient(network)
     const keys = Array.from({ length: KEYS_PER_GROUP }, (_value, key) => key)
-    const untilMs = performance.now() + LAST_READ_MS_MAX
+    const untilMs = performance.now() + timeoutMs
     for (const [at, history] of this.histories.entries()) {
       for (;;) {
         if (performance.now() > untilMs) {
@@ -104,7 +106,7 @@ export class HistoryClients {
           continue
         }
         const invocation = history.invoke(`last-${node.id}`, { kind: 'get', keys })
-        const timer = setTimeout(() => client.close(), LAST_READ_MS_MAX)
+        const timer = setTimeout(() => client.close(), timeoutMs)
         const reply = await client.call('MGET', ...keys.map((key) => this.#nameOf(at, key)))
         clearTimeout(timer)
         if (reply.kind === 'array') {

@@ -1,5 +1,5 @@
 /**
- * One round: clients use fresh keys while faults are injected and removed. The cluster must recover in time, every key
+ * One round: clients use fresh keys while faults are injected and removed. The cluster must recover by itself, every key
  * is read through every node, and the histories must be linearizable.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -7,9 +7,9 @@ import type { Verdict } from '../../../sim/checkers/linearizability.ts'
 import type { KeyHistory } from '../../../sim/workloads/keys/key-history.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import type { Fault } from './faults/fault.ts'
+import { HANG_TIMEOUT_MS } from './hang-timeout.ts'
 import { HistoryClients } from './history-clients.ts'
 import type { NemesisWorld } from './nemesis-world.ts'
-import type { NodeProcess } from './node-process.ts'
 import type { PauseMeter } from './pause-meter.ts'
 
 export type RoundResult = {
@@ -22,6 +22,8 @@ export type RoundResult = {
   readonly pauseMs: number
   /** The time from the end of the faults until every node serves and all agree on the leader. */
   readonly healedMs: number
+  /** False if a node has exited or the recovery hangs. No further round can run then. */
+  readonly hasRecovered: boolean
   readonly verdict: Verdict
   readonly findings: readonly string[]
   readonly histories: readonly KeyHistory[]
@@ -29,9 +31,6 @@ export type RoundResult = {
 
 const BEFORE_MS = 400
 const AFTER_MS = 400
-/** After this timeout, the test acts as an operator and restarts unhealthy nodes. */
-const SELF_HEALING_MS = 15_000
-const HEALING_MS_MAX = 30_000
 const POLL_MS = 20
 
 export type RoundOptions = {
@@ -56,12 +55,15 @@ export async function runRound(world: NemesisWorld, options: RoundOptions): Prom
       return fault.run(world, random.fork(`${fault.name}-${at}`), durationMs, pauses)
     }),
   )
-  const healedMs = await untilRecovered(world, findings)
+  const faultsEndMs = performance.now()
+  const failure = await awaitRecovery(world)
+  const healedMs = performance.now() - faultsEndMs
+  if (failure !== null) findings.push(`the cluster did not recover: ${failure}\n${world.cluster.logs()}`)
   await sleep(AFTER_MS)
   const pauseMs = pauses.stop()
   await clients.stop()
   for (const node of world.cluster.nodes)
-    if (!(await clients.readAllKeys(node)))
+    if (failure === null && !(await clients.readAllKeys(node, HANG_TIMEOUT_MS)))
       findings.push(`${node.id} did not respond after the faults were removed`)
   const verdict = clients.checkLinearizability()
   findings.push(...world.findings.splice(0))
@@ -74,48 +76,25 @@ export async function runRound(world: NemesisWorld, options: RoundOptions): Prom
     unknown: clients.unknown,
     pauseMs,
     healedMs,
+    hasRecovered: failure === null,
     verdict,
     findings,
     histories,
   }
 }
 
-/** Waits until the cluster has recovered, and returns the elapsed time. */
-async function untilRecovered(world: NemesisWorld, findings: string[]): Promise<number> {
-  const startMs = performance.now()
-  const elapsedMs = (): number => performance.now() - startMs
+/** Removes the faults, and waits for the cluster. Returns null once it has recovered, and otherwise the reason why it has not. */
+async function awaitRecovery(world: NemesisWorld): Promise<string | null> {
+  const deadlineMs = performance.now() + HANG_TIMEOUT_MS
   world.heal()
   await world.untilStarted()
-  let hasIntervened = false
   for (;;) {
     const unsettledReason = await world.cluster.unsettledReason()
-    if (unsettledReason === null) return elapsedMs()
-    if (elapsedMs() > HEALING_MS_MAX) {
-      findings.push(
-        `the cluster did not recover within ${HEALING_MS_MAX} ms: ${unsettledReason}\n${world.cluster.logs()}`,
-      )
-      return elapsedMs()
-    }
-    if (elapsedMs() > SELF_HEALING_MS && !hasIntervened) {
-      hasIntervened = true
-      findings.push(
-        `the cluster did not recover automatically within ${SELF_HEALING_MS} ms: ${unsettledReason}`,
-      )
-      world.heal()
-      for (const node of world.cluster.nodes) await restartIfUnhealthy(world, node, findings)
-    }
+    if (unsettledReason === null) return null
+    // Nothing restarts a node from here on, so a longer wait cannot help.
+    const exited = world.cluster.nodes.find((node) => !node.isRunning)
+    if (exited !== undefined) return `${exited.id} has exited`
+    if (performance.now() > deadlineMs) return `after ${HANG_TIMEOUT_MS} ms, ${unsettledReason}`
     await sleep(POLL_MS)
   }
-}
-
-/** Restarts the node if it is unhealthy or does not answer, as an operator would. */
-async function restartIfUnhealthy(world: NemesisWorld, node: NodeProcess, findings: string[]): Promise<void> {
-  // `heal` has already restarted it.
-  if (!node.isRunning) return
-  const status = await world.cluster.status(node)
-  if (!node.isRunning || status?.storage.state === 'healthy') return
-  findings.push(`restarting ${node.id}: ${status?.storage.reason ?? 'no response'}\n${node.log}`)
-  await world.kill(node)
-  world.start(node)
-  await world.untilStarted()
 }

@@ -112,6 +112,7 @@ async function injectFaults(
       report.memory(world.memory())
       if (values.verbose) console.error(report.line(result))
       if (result.findings.length > 0) await report.saveEvidence(result, world)
+      if (!result.hasRecovered) break
       if (rounds === null ? performance.now() > endMs : round >= rounds) break
     }
   } finally {

@@ -4,6 +4,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { GapMeter } from './gap-meter.ts'
+import { HANG_TIMEOUT_MS } from './hang-timeout.ts'
 import type { Endpoint } from './node-process.ts'
 import { checkAll } from './numbered-check.ts'
 import { NumberedClient } from './numbered-client.ts'
@@ -16,7 +17,6 @@ export type WriterOptions = {
   readonly callMsMax: number
 }
 
-const RESUME_MS_MAX = 30_000
 const POLL_MS = 2
 
 export class PauseMeter {
@@ -56,11 +56,11 @@ export class PauseMeter {
 
   /** Waits for two acknowledgements per client, because the first may belong to an earlier write. */
   async untilAllWrite(): Promise<void> {
-    const endMs = performance.now() + RESUME_MS_MAX
+    const endMs = performance.now() + HANG_TIMEOUT_MS
     for (const [client, before] of this.#clients.map((each) => [each, each.acknowledged] as const))
       while (client.acknowledged < before + 2) {
         if (performance.now() > endMs)
-          throw new Error(`${client.name} could not write for ${RESUME_MS_MAX} ms`)
+          throw new Error(`${client.name} could not write for ${HANG_TIMEOUT_MS} ms`)
         await sleep(POLL_MS)
       }
   }

@@ -43,6 +43,7 @@ const GROUPS = 2
 const VALUE = 'v'.repeat(1_000)
 const IDLE_MS = 10_000
 const ROUND_MS = 4_000
+const LAST_READ_TIMEOUT_MS = 10_000
 const DOWN_MS_MAX = 1_500
 /** The latency limit for one request, however many processes are killed during it. */
 const WAIT_MS_MAX = 10_000
@@ -114,7 +115,9 @@ async function checkHistories(cluster: ScalingCluster, findings: string[], isFin
     await sleep(ROUND_MS)
     await clients.stop()
     // Read through every node. One that is killed or removed in the meantime does not answer.
-    const answered = await Promise.all(cluster.nodes.map((node) => clients.readAllKeys(node)))
+    const answered = await Promise.all(
+      cluster.nodes.map((node) => clients.readAllKeys(node, LAST_READ_TIMEOUT_MS)),
+    )
     if (!answered.includes(true)) findings.push(`round ${round}: no node answered the final read`)
     clients.checkLinearizability()
     total.calls += clients.calls

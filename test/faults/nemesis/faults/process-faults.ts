@@ -40,8 +40,8 @@ function restartAll(name: string, stopNode: StopNode): Fault {
       await Promise.all(nodes.map((node) => stopNode(world, node, random)))
       await sleep((random.next() * durationMs) / 4)
       for (const node of random.shuffle([...nodes])) {
-        world.start(node)
         await sleep((random.next() * durationMs) / 8)
+        world.start(node)
       }
       for (const node of nodes) world.release(node)
       return nodes.map((node) => node.id).join(' ')
