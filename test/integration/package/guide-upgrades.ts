@@ -6,7 +6,12 @@
  */
 export type Edit = readonly [before: string, after: string, refusal?: RegExp]
 
-export const GUIDE_UPGRADES: Readonly<Record<string, readonly Edit[]>> = {}
+export const GUIDE_UPGRADES: Readonly<Record<string, readonly Edit[]>> = {
+  // `alterField` now keeps the stored nulls.
+  'schema-changes': [
+    ["'title', { default: 'Untitled' }", "'title', { default: 'Untitled', keepNulls: false }"],
+  ],
+}
 
 export function applyEdits(program: string, edits: readonly Edit[]): string {
   return edits.reduce((text, [before, after]) => text.replaceAll(before, after), program)
