@@ -1,6 +1,6 @@
 /** HOLDFAST.CALL carries the operations of the library's `connect()` (docs/internals/formats/library-calls.md). */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
-import { CALL_VERSION } from '../../base/version.ts'
+import { CALL_VERSION, OLDEST_CALL_VERSION } from '../../base/version.ts'
 import type { DedupTag } from '../../state/keys/command.ts'
 import { type ErrorReply, error } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
@@ -34,7 +34,9 @@ export type ParsedCall = {
   readonly chunks: readonly ByteString[]
 }
 
-const BAD_VERSION = error(`ERR this node supports only version ${CALL_VERSION} of HOLDFAST.CALL`)
+const BAD_VERSION = error(
+  `ERR this node supports only version ${OLDEST_CALL_VERSION} or ${CALL_VERSION} of HOLDFAST.CALL`,
+)
 const BAD_ID = error('ERR the call ID must be a non-negative integer')
 const BAD_REQUEST_ID = error('ERR the request ID must be empty, or have four parts')
 
@@ -48,7 +50,7 @@ export function parseDurationMs(text: ByteString | undefined): number {
 /** HOLDFAST.CALL version id operation database request-id [chunk ...] */
 export function parseCall(words: readonly ByteString[]): ParsedCall | ErrorReply {
   const [, version, id = '', operation = '', database = '', tag = ''] = words
-  if (version !== CALL_VERSION && version !== '1') return BAD_VERSION
+  if (version !== CALL_VERSION && version !== OLDEST_CALL_VERSION && version !== '1') return BAD_VERSION
   if (!/^(0|[1-9]\d{0,14})$/.test(id)) return BAD_ID
   const parts = tag === '' ? null : tag.split(' ', 5)
   if (parts !== null && parts.length !== 4) return BAD_REQUEST_ID

@@ -1,6 +1,6 @@
 /**
- * A node serves the library and the CLI of the releases that have its version of the calls, which the latest release does. Any other
- * gets an error that names both releases.
+ * A node serves the library and the CLI of its own release and of the latest one before it. Any other gets an error that names
+ * both releases.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -35,13 +35,13 @@ for (const earlier of [RELEASE_0_5, RELEASE_0_8, RELEASE_0_11])
     assert.match((await runHoldfast(t, words, { main: entryPointOf(earlier) })).err, TOO_OLD)
   })
 
-for (const earlier of [RELEASE_0_5, RELEASE_0_10, RELEASE_0_11])
+for (const earlier of [RELEASE_0_5, RELEASE_0_10, RELEASE_0_11, LATEST_RELEASE])
   test(`from ${earlier.name}: a node of that release is refused by the current connect() and CLI, and locks out its open()`, async (t) => {
     const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
     await node.start('previous')
     const message = new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${earlier.name}`)
     await assert.rejects(current.connect(urlOf([node])), { code: 'clusterVersionTooLow', message })
-    if (earlier !== RELEASE_0_11) return
+    if (earlier !== RELEASE_0_11 && earlier !== LATEST_RELEASE) return
     await assert.rejects(current.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
     assert.match(await node.cli('tables', 'list'), message)
   })
@@ -59,38 +59,22 @@ test('in a cluster with release 0.11.0, each library tries a node of the other r
   await assert.rejects(library.connect(urlOf([newer]), options), { message: TOO_OLD })
 })
 
-/** Makes the calls whose form on the wire differs between the latest release and this one. */
-async function assertServed(library: typeof current, node: UpgradeNode): Promise<void> {
-  await using db = await library.connect(urlOf([node]))
-  const notes = await db.tables.create('notes', { schema: { n: 'integer' } })
-  const rows = [1, 2].map((id) => ({ id, n: 0 }))
-  await notes.insert(rows)
-
-  // This library sends concurrent reads as one batch, which release 0.12 refuses because of the page.
-  const [page, found, count] = await Promise.all([notes.page({ limit: 9 }), notes.get([2]), notes.count()])
-  assert.deepEqual([page.rows, found, count], [rows, [rows[1]], 2])
-
-  // After the first update, this library assumes that a row exists. The node must refuse the commit if the row is absent.
-  const update = (id: number): Promise<number> =>
-    db.transaction((tx) => tx.table(notes).update([id], { n: 1 }))
-  assert.deepEqual([await update(1), await update(2), await update(3)], [1, 1, 0])
-  assert.equal(await notes.count({ where: { n: 1 } }), 2)
-}
-
 test(`from ${LATEST_RELEASE.name}: a node of the current release serves that release's connect() and CLI, and locks out its open()`, async (t) => {
   const library = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof current
   const [node] = (await createNodes(t, LATEST_RELEASE, 1)) as [UpgradeNode]
   await node.start('current')
-  await assertServed(library, node)
+  await using db = await library.connect(urlOf([node]))
+  const notes = await db.tables.create('notes', { schema: { n: 'integer' } })
+  // A node may pack a result of this many rows.
+  const rows = Array.from({ length: 20 }, (_, id) => ({ id, n: id }))
+  await notes.insert(rows)
+  assert.deepEqual(await Promise.all([notes.query({ limit: 99 }), notes.getBy({ n: 2 }), notes.count()]), [
+    rows,
+    rows[2],
+    rows.length,
+  ])
+  assert.deepEqual((await notes.page({ limit: 99 })).rows, rows)
   await assert.rejects(library.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
   const words = ['tables', 'list', '--data-dir', node.directory]
   assert.match((await runHoldfast(t, words, { main: entryPointOf(LATEST_RELEASE) })).out, /\bnotes\b/)
-})
-
-test(`from ${LATEST_RELEASE.name}: a node of that release serves the current connect() and CLI, and locks out its open()`, async (t) => {
-  const [node] = (await createNodes(t, LATEST_RELEASE, 1)) as [UpgradeNode]
-  await node.start('previous')
-  await assertServed(current, node)
-  await assert.rejects(current.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
-  assert.match(await node.cli('tables', 'list'), /\bnotes\b/)
 })

@@ -25,7 +25,7 @@ const SCHEMA_CHANGE_INTERVAL = 45
 
 const released = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof current
 
-/** The clients of this build's node and of the released node. Each step draws a pair. A `foreign` client has the library of the other release. */
+/** The clients of this build's node and of the released node. Each step draws a pair. Both nodes serve the released library. */
 const CLIENT_PAIRS = [
   ['open()', 'open()'],
   ['open()', 'open()'],
@@ -33,8 +33,8 @@ const CLIENT_PAIRS = [
   ['connect()', 'connect()'],
   ['connect()', 'open()'],
   ['open()', 'connect()'],
-  ['foreign connect()', 'open()'],
-  ['open()', 'foreign connect()'],
+  ['released connect()', 'connect()'],
+  ['released connect()', 'open()'],
 ] as const
 type Clients = Readonly<Record<(typeof CLIENT_PAIRS)[number][number], current.Database>>
 type Side = { readonly runner: StatementRunner; readonly clients: Clients }
@@ -51,11 +51,10 @@ async function startSide(
   const dataDir = await temporaryDirectory(t)
   const db = stack.use(await library.open({ dataDir, listen: { redis: 0, milvus: 0 }, ...OPTIONS }))
   const url = `holdfast://127.0.0.1:${db.endpoints.redis?.port}`
-  const foreign = library === current ? released : current
   const clients = {
     'open()': db,
     'connect()': stack.use(await library.connect(url, OPTIONS)),
-    'foreign connect()': stack.use(await foreign.connect(url, OPTIONS)),
+    'released connect()': stack.use(await released.connect(url, OPTIONS)),
   }
   await createTables(db, db.endpoints.milvus?.port ?? assert.fail())
   return { runner: new StatementRunner(), clients }
@@ -77,7 +76,7 @@ async function startMixedSide(
   await createTables(db, gateway.ports.milvus)
   return {
     runner: new StatementRunner(),
-    clients: { 'open()': db, 'connect()': db, 'foreign connect()': db },
+    clients: { 'open()': db, 'connect()': db, 'released connect()': db },
   }
 }
 

@@ -83,30 +83,20 @@ for (const release of [RELEASE_0_11, LATEST_RELEASE])
       assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
     })
 
-test(`from ${LATEST_RELEASE.name}: open() attaches to an older owner, and raises the version when it takes over`, async (t) => {
-  const dataDir = await temporaryDirectory(t)
-  const owner = await startReleased(t, LATEST_RELEASE, dataDir)
-  await using db = await open({ dataDir, shared: true, onLog: () => {} })
-  assert.equal(await db.keys.increment('n'), 2)
-  assert.equal(await owner.increment(), '3')
-  await owner.close()
-  assert.equal(await db.keys.increment('n'), 4)
-  await until('the version rises', async () => (await versionOf(t, dataDir)) === CLUSTER_VERSION_MAX)
-})
-
-test(`from ${RELEASE_0_11.name}: open() fails while an older process owns the directory, and succeeds after it has exited`, async (t) => {
-  const dataDir = await temporaryDirectory(t)
-  const owner = await startReleased(t, RELEASE_0_11, dataDir)
-  const options = { dataDir, shared: true, onLog: () => {} }
-  await assert.rejects(open(options), {
-    code: 'clusterVersionTooLow',
-    message: new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${RELEASE_0_11.name}`),
+for (const release of [RELEASE_0_11, LATEST_RELEASE])
+  test(`from ${release.name}: open() fails while an older process owns the directory, and succeeds after it has exited`, async (t) => {
+    const dataDir = await temporaryDirectory(t)
+    const owner = await startReleased(t, release, dataDir)
+    const options = { dataDir, shared: true, onLog: () => {} }
+    await assert.rejects(open(options), {
+      code: 'clusterVersionTooLow',
+      message: new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${release.name}`),
+    })
+    assert.equal(await owner.increment(), '2')
+    await owner.close()
+    await using db = await open(options)
+    assert.equal(await db.keys.get('n'), '2')
   })
-  assert.equal(await owner.increment(), '2')
-  await owner.close()
-  await using db = await open(options)
-  assert.equal(await db.keys.get('n'), '2')
-})
 
 test('below version 11, open() fails while a process of an older release shares the directory', async (t) => {
   const dataDir = await temporaryDirectory(t)

@@ -100,7 +100,7 @@ export const CALL_FORMATS: readonly Format[] = [
     input: (random, mutate) => {
       const words = [
         'holdfast.call',
-        random.pick(['1', '2']),
+        random.pick(['1', '2', '3']),
         String(random.below(99)),
         'search',
         'default',

@@ -152,7 +152,7 @@ async function checkOldNode(t: TestContext, port: number): Promise<void> {
   const url = `holdfast://:${ROOT_PASSWORD}@127.0.0.1:${(old.address() as AddressInfo).port}`
   await assert.rejects(
     connect(url, { deadlineMs: 1_000 }),
-    /is not a Holdfast node of release 0.12, which this library \(.+\) requires/,
+    /is not a Holdfast node of release 0.13, which this library \(.+\) requires/,
   )
   const db = await connect(`${url},127.0.0.1:${port}`)
   for (let call = 0; call < 4; call++)
@@ -194,18 +194,18 @@ async function checkMalformed(port: number): Promise<void> {
     connection.call(['HOLDFAST.CALL', ...words]).then(String, String)
   try {
     await connection.call(['AUTH', ROOT_PASSWORD])
-    assert.match(await call('3', '0', 'list', '', ''), /only version 2/)
+    assert.match(await call('4', '0', 'list', '', ''), /only version 2 or 3/)
     for (const name of ['ping', 'hello', 'list'])
       assert.match(await call('1', '0', name, '', ''), /the library or CLI is older than release 0.12/)
     // `holdfast/client` keeps version 1.
     assert.equal(await call('1', '1', 'ping', '', ''), '1,')
-    assert.match(await call('2', '-1', 'list', '', ''), /call ID/)
-    assert.match(await call('2', '0', 'list', '', 'x'), /request ID/)
+    assert.match(await call('3', '-1', 'list', '', ''), /call ID/)
+    assert.match(await call('3', '0', 'list', '', 'x'), /request ID/)
     for (const name of ['nosuch', 'constructor', '__proto__', 'start', 'exit'])
-      assert.match(await call('2', '0', name, '', '', '\x0a\0\0\0\0'), /unimplemented/)
+      assert.match(await call('3', '0', name, '', '', '\x0a\0\0\0\0'), /unimplemented/)
     for (const payload of ['', '\xff', '\x0a\xff\xff\xff\xff', '\x01', '\x0a\x01\0\0\0'.repeat(100_000)])
-      assert.match(await call('2', '0', 'list', '', '', payload), /parameterInvalid/)
-    assert.match(await call('2', '0', 'list', 'default', '', '\x0a\0\0', '\0\0'), /answered/)
+      assert.match(await call('3', '0', 'list', '', '', payload), /parameterInvalid/)
+    assert.match(await call('3', '0', 'list', 'default', '', '\x0a\0\0', '\0\0'), /answered/)
   } finally {
     connection.close()
   }
