@@ -99,7 +99,7 @@ async function checkResults(run: Run): Promise<void> {
   let seen: unknown[] = []
   const transaction = db.transaction(async (tx) => {
     seen = await execute(before, tx.table(ALIAS))
-    if (tx.attempt === 1) await event()
+    if (tx.attempt === 1) await db.outside<Promise<unknown>>(event)
     seen.push(...(await execute(after, tx.table(ALIAS))))
     throw ROLLBACK
   })
@@ -122,7 +122,7 @@ async function checkUnrelatedProgress(run: Run): Promise<void> {
   const holder = other.transaction(async (tx) => {
     await tx.table(ALIAS).update([hot], { n: increment(1) }, { returning: true })
     if (tx.attempt < RESERVED_ATTEMPT) {
-      await db.tables.get(ALIAS).update([hot], { n: increment(1) })
+      await db.outside(() => db.tables.get(ALIAS).update([hot], { n: increment(1) }))
       return wait(SLOW_ATTEMPT_MS)
     }
     reserved.resolve()

@@ -49,9 +49,9 @@ export const SCRIPTED_MUTANTS: readonly Mutant[] = [
   bug(
     'callback-writes-outside',
     'a handle refuses a write through db in a callback',
-    `${LIBRARY}/outside-writes.ts`,
-    'this.#context.getStore()?.hasEnded === false',
-    'false',
+    `${LIBRARY}/outside-calls.ts`,
+    'const effect = effectOf(operation, args)',
+    'const effect = null',
   ),
   bug(
     'callback-reads-behind-command',

@@ -44,7 +44,7 @@ const CURRENT_MS = { gt: 1.5e12, lt: 4e12 }
 const VALIDATION_ERRORS: readonly unknown[] = ['foreignKeyViolation', 'indexNotFound', 'permissionDenied']
 
 export function openTables(db: Database): OpenTable {
-  return once(async (name, table) => {
+  return once(db, async (name, table) => {
     const snakeName = snakeCase(name)
     const names = snakeName === name ? [] : await db.tables.list()
     if (names.includes(snakeName) && !names.includes(name)) {

@@ -1,5 +1,4 @@
 /** The row operations of the Better Auth adapter, on a database or inside one of its transactions. Each write is atomic. */
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomUUID } from 'node:crypto'
 import type { CleanedWhere } from 'better-auth/adapters'
 import type { Database, Id, OrderBy, Row, Transaction, Where } from '../connect.ts'
@@ -155,11 +154,7 @@ export class AuthRows {
   async #atomically<Result>(work: (rows: AuthRows) => Promise<Result>): Promise<Result> {
     if (this.#tx !== undefined) return work(this)
     await this.#store.declareReferences()
-    // The first use of a table may read it through `db`, which the library refuses in the context of the callback.
-    const inCallerContext = AsyncLocalStorage.snapshot()
-    return this.#store.db
-      .transaction((tx) => inCallerContext(work, new AuthRows(this.#store, tx)))
-      .catch(rethrowForAuth)
+    return this.#store.db.transaction((tx) => work(new AuthRows(this.#store, tx))).catch(rethrowForAuth)
   }
 
   #referencesTo(name: string): (AuthReference & { child: string })[] {

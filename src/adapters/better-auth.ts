@@ -37,12 +37,12 @@ export function holdfastAdapter(
     let declaration: Promise<boolean> | undefined
     const warn = (message: string): void => authEnv.createLogger(options.logger).warn(message)
     const declared = (): Promise<boolean> =>
-      (declaration ??= declareReferences(db, open, tables as AuthStore['tables'], warn).catch(
-        (error: unknown) => {
+      (declaration ??= db
+        .outside(() => declareReferences(db, open, tables as AuthStore['tables'], warn))
+        .catch((error: unknown) => {
           declaration = undefined
           throw error
-        },
-      ))
+        }))
     const adapterIn = (tx?: Transaction): ReturnType<DBAdapterInstance> =>
       createAdapterFactory({
         config: {
@@ -65,7 +65,7 @@ export function holdfastAdapter(
           fieldNames ??= fieldNamesOf(context.schema)
           return translateNames(
             fieldNames,
-            methodsOf(context, new AuthRows({ db, open, tables, declareReferences: declared }, tx)),
+            methodsOf(db, context, new AuthRows({ db, open, tables, declareReferences: declared }, tx)),
           )
         },
       })(options)
@@ -105,7 +105,7 @@ async function transact<Result>(db: Database, run: (tx: Transaction) => Promise<
     context?.setNewSession(session)
   }
   // Better Auth calls the application's hooks and its `secondaryStorage` inside the callback. They have no `tx`, so they run
-  // in the caller's context, where the library lets them use `db`.
+  // in the caller's context, where the library lets them write through `db`.
   const inCallerContext = AsyncLocalStorage.snapshot()
   let hasReturned = false
   try {
@@ -124,7 +124,7 @@ async function transact<Result>(db: Database, run: (tx: Transaction) => Promise<
 }
 
 /** Better Auth lets each caller choose the type of a row, hence the casts. */
-function methodsOf({ getFieldName }: AuthContext, rows: AuthRows): CustomAdapter {
+function methodsOf(db: Database, { getFieldName }: AuthContext, rows: AuthRows): CustomAdapter {
   const findMany: CustomAdapter['findMany'] = ({ model, modelKey, where, limit, offset, select, sortBy }) => {
     const nameOf = (field: string): string => columnName(getFieldName({ model: modelKey ?? model, field }))
     return rows.find(model, {
@@ -135,19 +135,24 @@ function methodsOf({ getFieldName }: AuthContext, rows: AuthRows): CustomAdapter
       ...(select !== undefined && select.length > 0 && { fields: select.map(nameOf) }),
     }) as Promise<never>
   }
+  // `getSession` is a read for its caller, who may be in a transaction's callback. Yet it extends a session that is due, and
+  // deletes one that has expired.
+  const upkeep = <Result>(write: () => Result): Result =>
+    authContext.tryGetCurrentAuthEndpointContext?.()?.path === '/get-session' ? db.outside(write) : write()
   return {
     findMany,
     findOne: async (query) => (await findMany<never>({ ...query, limit: 1 }))[0] ?? null,
     count: ({ model, where }) => rows.count(model, rows.where(model, where)),
     create: ({ model, data }) => rows.insert(model, data) as Promise<never>,
-    update: ({ model, where, update }) => rows.updateOne(model, where, update as Row) as Promise<never>,
+    update: ({ model, where, update }) =>
+      upkeep(() => rows.updateOne(model, where, update as Row)) as Promise<never>,
     updateMany: ({ model, where, update }) => rows.updateMany(model, rows.where(model, where), update),
     incrementOne: ({ model, where, increment: deltas, set }) => {
       const increments = Object.entries(deltas).map(([field, delta]) => [field, increment(delta)] as const)
       return rows.updateOne(model, where, { ...set, ...Object.fromEntries(increments) }) as Promise<never>
     },
     delete: async ({ model, where }) => {
-      if (where.length > 0) await rows.deleteMany(model, rows.where(model, where))
+      if (where.length > 0) await upkeep(() => rows.deleteMany(model, rows.where(model, where)))
     },
     deleteMany: ({ model, where }) => rows.deleteMany(model, rows.where(model, where)),
     consumeOne: ({ model, where }) => rows.deleteOne(model, where) as Promise<never>,

@@ -7,11 +7,12 @@ export type CreateOnce = <const O extends TypedOptions>(
 ) => Promise<TypedCollection<O>>
 
 export function createOnce(db: Database): CreateOnce {
-  return once((name, options: TypedOptions) => create(db, name, options)) as CreateOnce
+  return once(db, (name, options: TypedOptions) => create(db, name, options)) as CreateOnce
 }
 
-/** Calls `open` once for each name and options. */
+/** Calls `open` once for each name and options. The first use may be in a transaction's callback, which refuses schema calls. */
 export function once<Options, Result>(
+  db: Database,
   open: (name: string, options: Options) => Promise<Result>,
 ): typeof open {
   const results = new Map<string, Promise<Result>>()
@@ -19,10 +20,12 @@ export function once<Options, Result>(
     const key = JSON.stringify([name, options])
     const result =
       results.get(key) ??
-      open(name, options).catch((error: unknown) => {
-        results.delete(key)
-        throw error
-      })
+      db
+        .outside(() => open(name, options))
+        .catch((error: unknown) => {
+          results.delete(key)
+          throw error
+        })
     results.set(key, result)
     return result
   }

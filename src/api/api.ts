@@ -93,7 +93,8 @@ export interface Database extends AsyncDisposable {
   atomic(): AtomicOperation
   /**
    * Runs `callback` as a serializable transaction, and resolves with its value once its writes are durable. After a conflict the
-   * callback runs again, so it must have no effects outside `tx`. If it throws, nothing is written.
+   * callback runs again, so it must have no effects outside `tx`. If it throws, nothing is written. The commit also checks
+   * the reads that the callback makes outside `tx`, and a write outside `tx` is refused.
    *
    * With `readOnly: true`, it runs once, on the collections of one group as they are at its first read, and delays no writer.
    *
@@ -118,6 +119,17 @@ export interface Database extends AsyncDisposable {
       : never,
     options?: TransactionOptions & { readonly readOnly?: (ReadOnly & boolean) | undefined },
   ): Promise<Result>
+  /**
+   * Runs `callback` apart from any transaction or migration step, and returns its result. Its writes apply at once, even if the
+   * transaction aborts, and repeat with every attempt. Its reads are not checked at the commit.
+   *
+   * Use it in code that a callback may reach but that does not belong to it, such as a logger or the worker of a shared limiter.
+   *
+   * @example
+   * const count = (event: string) => db.outside(() => db.keys.increment(`events:${event}`))
+   * await count('checkout')
+   */
+  outside<Result>(callback: () => Result): Result
   /**
    * Runs the steps that the database has not recorded, in order, and resolves with their names. If several processes call it,
    * one runs the steps and the others wait.

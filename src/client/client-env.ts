@@ -1,12 +1,14 @@
 /** The sources of time and randomness of a client. The simulator substitutes seeded ones, so library code uses no others. */
 import { randomBytes } from 'node:crypto'
-import { clearTimeout as clearRealTimeout, setTimeout as setRealTimeout } from 'node:timers'
+import { clearTimeout as clearRealTimeout, setImmediate, setTimeout as setRealTimeout } from 'node:timers'
 import type { Clock } from '../env/clock.ts'
 
 export type ClientEnv = {
   readonly clock: Pick<Clock, 'wallMs' | 'monotonicMs' | 'setTimer'>
   /** For a delay that the application has not asked for, which must end even if its tests fake the timers. Default: `clock`. */
   readonly realClock?: Pick<Clock, 'setTimer'>
+  /** Calls `run` in the next turn of the event loop, even if the timers are faked. Default: a timer of `clock`. */
+  readonly setImmediate?: (run: () => void) => void
   /** Uniform in [0, 1). */
   readonly random: () => number
   /** 16 unpredictable bytes in hexadecimal. */
@@ -28,6 +30,7 @@ export const SYSTEM_ENV: ClientEnv = {
       return { cancel: () => clearRealTimeout(timer) }
     },
   },
+  setImmediate: (run) => void setImmediate(run),
   random: Math.random,
   uniqueId: () => randomBytes(16).toString('hex'),
 }

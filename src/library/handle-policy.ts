@@ -3,6 +3,7 @@ import type { ConnectOptions, LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
 import { QUEUE_GUARD } from '../state/keys/types/queue/queue-limits.ts'
 import { NamedRules } from './tables/named-rules.ts'
+import { outside } from './transactions/callback-context.ts'
 import type { Transport } from './transport.ts'
 
 /** A message can contain names from a request, so a handle logs only this many different warnings. */
@@ -25,16 +26,18 @@ export type HandleTransport = Transport & { readonly policy: HandlePolicy }
 export function createPolicy({
   strict = true,
   maxWaitMs,
-  onLog = logToStandardError,
+  onLog: given = logToStandardError,
 }: Pick<ConnectOptions, 'strict' | 'maxWaitMs' | 'onLog'>): HandlePolicy {
   if (strict !== true)
     throw invalidArgument('every handle is strict, so strict can only be true; remove the option')
-  if (typeof onLog !== 'function') throw invalidArgument('onLog must be a function')
+  if (typeof given !== 'function') throw invalidArgument('onLog must be a function')
   if (
     maxWaitMs !== undefined &&
     !(typeof maxWaitMs === 'number' && maxWaitMs >= 0 && maxWaitMs <= TIMER_MS_MAX)
   )
     throw invalidArgument(`maxWaitMs must be a number from 0 to ${TIMER_MS_MAX}`)
+  // The receiver may write, whichever call has caused the entry.
+  const onLog = (entry: LogEntry): void => outside(() => given(entry))
   const logged = new Set<string>()
   return {
     maxWaitMs,

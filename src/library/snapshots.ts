@@ -12,6 +12,7 @@ import { abortable } from './abortable.ts'
 import type { HandleTransport } from './handle-policy.ts'
 import { awaitedByStep, currentStep } from './migrations/running-step.ts'
 import { createCollections } from './tables/collections.ts'
+import { outside } from './transactions/callback-context.ts'
 
 const POLL_MS = 25
 
@@ -82,7 +83,7 @@ async function waitForJob(
     const job = await thread.call('snapshots.job', id)
     if (job.state === 'Failed')
       throw new HoldfastError({ code: 'restoreFailed', message: `restore job ${id} failed: ${job.reason}` })
-    if (job.progress > reported) onProgress(job)
+    if (job.progress > reported) outside(() => onProgress(job))
     if (job.warning !== undefined) thread.policy.warnOnce(job.warning)
     if (job.state === 'Completed') return job
     reported = job.progress

@@ -7,6 +7,7 @@ import { type ByteString, bytesToBuffer, bytesToUtf8 } from '../base/bytes.ts'
 import { Queue } from '../base/containers/queue.ts'
 import { signalOf } from './abortable.ts'
 import { encodeArgument } from './keys.ts'
+import { outside } from './transactions/callback-context.ts'
 import { CLOSED, type Transport } from './transport.ts'
 
 /** The maximum size of the buffered messages. It equals the limit that a node applies to a subscriber. */
@@ -36,7 +37,7 @@ export async function subscribe(
         names,
         onMessage: (channel, payload) => inbox.add(channel, payload),
         // Run the callback in a microtask, so that an exception in it cannot silently end the subscription.
-        onResubscribe: () => queueMicrotask(onResubscribe),
+        onResubscribe: () => queueMicrotask(() => outside(onResubscribe)),
         onError: (error) => inbox.end(error),
       },
       inbox.ended,

@@ -17,7 +17,7 @@ for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range
         queries.resetCalls()
         const result = await db.transaction(async (tx) => {
           const found = await tx.table('rows').query({ where, fields: ['n'] })
-          if (tx.attempt === 1) await interfere()
+          if (tx.attempt === 1) await db.outside(interfere)
           await tx.table('rows').upsert([{ id: -1, n: found.length }])
           return { attempts: tx.attempt, found: found.length }
         })

@@ -15,7 +15,7 @@ async function setUp({ connect, wait }: ConnectScenario) {
   const rows = await db.tables.create('rows', { schema: { n: 'integer' } })
   await rows.insert([1, 2].map((id) => ({ id, n: 0 })))
   const other = (await connect()).tables.get('rows')
-  const edit = () => other.update([1], { n: increment(1) })
+  const edit = () => db.outside(() => other.update([1], { n: increment(1) }))
   return { db, rows, wait, warnings, edit, values: async () => (await rows.get([1, 2])).map(({ n }) => n) }
 }
 

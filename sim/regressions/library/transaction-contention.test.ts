@@ -105,7 +105,7 @@ test('the hold on a filter delays a row only if the row can match it', () =>
       const rows = other.tables.get('extra' in matching ? 'loose' : 'rows')
       const writes: Promise<unknown>[] = []
       const isDelayed = (row: object): Promise<boolean> => {
-        const written = rows.upsert([{ id: 10 + writes.length, ...row }])
+        const written = db.outside(() => rows.upsert([{ id: 10 + writes.length, ...row }]))
         writes.push(written)
         return Promise.race([written.then(() => false), wait(100).then(() => true)])
       }
@@ -113,7 +113,8 @@ test('the hold on a filter delays a row only if the row can match it', () =>
         const found = await tx.table(rows).count({ where: where as never })
         await tx.table(rows).upsert([{ id: 1 }])
         // Three conflicts make the queue hold the filter.
-        if (tx.attempt < 4) return void (await rows.upsert([{ id: 1 + tx.attempt, ...matching }]))
+        if (tx.attempt < 4)
+          return void (await db.outside(() => rows.upsert([{ id: 1 + tx.attempt, ...matching }])))
         return [tx.attempt, found, await isDelayed(unrelated), await isDelayed(matching)]
       })
       assert.deepEqual(outcome, [4, 3, false, true], JSON.stringify(where))

@@ -88,7 +88,7 @@ test('the hold on a unique value delays that value in any letter case, and no ot
     const outside = (await connect()).tables.get('rows')
     const writes: Promise<unknown>[] = []
     const isDelayed = (id: number, name: string): Promise<boolean> => {
-      const written = outside.insert([{ id, name }], { onConflict: 'ignore' })
+      const written = db.outside(() => outside.insert([{ id, name }], { onConflict: 'ignore' }))
       writes.push(written)
       return Promise.race([written.then(() => false), wait(100).then(() => true)])
     }
@@ -96,7 +96,8 @@ test('the hold on a unique value delays that value in any letter case, and no ot
       await tx.table('rows').get([0])
       await tx.table('rows').insert([{ id: 1, name: 'Käse' }], { onConflict: 'ignore' })
       // Three conflicts make the queue hold the reads.
-      if (tx.attempt < 4) return void (await outside.upsert([{ id: 0, name: `attempt ${tx.attempt}` }]))
+      if (tx.attempt < 4)
+        return void (await db.outside(() => outside.upsert([{ id: 0, name: `attempt ${tx.attempt}` }])))
       return [tx.attempt, await isDelayed(2, 'Brot'), await isDelayed(3, 'KÄSE')]
     })
     assert.deepEqual(outcome, [4, false, true])

@@ -229,11 +229,13 @@ test('a violation that follows from a stale key is not reported', () =>
     await db.transaction(async (tx) => {
       const n = Number(await tx.keys.get('next'))
       if (tx.attempt === 1)
-        await other
-          .atomic()
-          .insertRows('rows', [{ id: 1, n }])
-          .set('next', n + 1)
-          .commit()
+        await db.outside(() =>
+          other
+            .atomic()
+            .insertRows('rows', [{ id: 1, n }])
+            .set('next', n + 1)
+            .commit(),
+        )
       await tx.table(rows).upsert([{ id: 2, n }])
     })
     assert.deepEqual(await rows.get([2]), [{ id: 2, n: 2 }])

@@ -10,7 +10,7 @@ import { checkReadOptions, type ReadArguments, rowReadOf } from './reads/row-rea
 import type { ReadClient } from './service-client.ts'
 import { type RowChange, requestOf, type Use } from './write-operations.ts'
 
-const READS = ['get', 'query', 'count', 'aggregate'] as const
+const READS = ['get', 'query', 'page', 'count', 'aggregate'] as const
 
 export type { Observed }
 

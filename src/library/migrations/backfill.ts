@@ -8,7 +8,6 @@
  * resumed backfill then ends with a catch-up pass over all matching rows.
  */
 
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { isDeepStrictEqual } from 'node:util'
 import type { Collection, Id, Row, RowKey, Transaction } from '../../api/api.ts'
 import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
@@ -38,6 +37,7 @@ import {
   mapRows,
   outsideStep,
   type RunningStep,
+  runningStep,
   type Selection,
 } from './running-step.ts'
 import { digestOf, type Entry, isInDoubt, type StepRecord } from './step-record.ts'
@@ -72,9 +72,9 @@ const CALLBACKS_MS = 50
 export function createBackfill(context: Context): MigrationStep['backfill'] {
   return (collection, change, options = {}) => {
     const step = currentStep() ?? context.step
-    // The function keeps the step's async context, although a batch calls it in a transaction. It can therefore read
-    // through `db`, and the step refuses its writes.
-    const bound = typeof change === 'function' ? AsyncLocalStorage.bind(change as Request['change']) : null
+    // The function runs in the step, which refuses its writes, and in the batch's transaction, which checks its reads.
+    const inStep = (row: Row): unknown => runningStep.run(step, change as Request['change'], row)
+    const bound = typeof change === 'function' ? inStep : null
     return step.calls.require(outsideStep(() => backfill({ ...context, step }, collection, bound, options)))
   }
 }

@@ -4,7 +4,7 @@
  */
 import type { Operations } from '../../api/operations/table.ts'
 import type { BatchingTransport } from '../queues/add-batches.ts'
-import { isWrite } from '../transactions/outside-writes.ts'
+import { INHERITED_CONTEXT, isWrite } from '../transactions/outside-calls.ts'
 import { currentStep, type RunningStep, stopStep } from './running-step.ts'
 import { callRecorded, isRecorded, type Send } from './schema-calls.ts'
 
@@ -38,25 +38,17 @@ export function interceptSteps<Given extends BatchingTransport>(transport: Given
   }
   const refusal = (command: unknown): Promise<never> | null => {
     const step = currentStep()
-    return step !== undefined && isWrite('command', command) ? refuse(step, 'keys') : null
+    return step !== undefined && isWrite('command', [command]) ? refuse(step, 'keys') : null
   }
   const addJob: Given['addJob'] = (command) => refusal(command) ?? inner.addJob(command)
   const attempt: Given['attempt'] = (args, keepsWaiting) => refusal(args) ?? inner.attempt(args, keepsWaiting)
   return Object.assign(transport, { call, addJob }, transport.attempt && { attempt })
 }
 
-/** Returns the kind of write that a call makes, or null. A transaction that only reads sends a commit too, to validate its reads. */
+/** Returns the kind of write that a call makes, or null. */
 function writeOf(operation: keyof Operations, args: unknown[]): keyof typeof WRITES | null {
-  if (operation === 'commit') {
-    const [, commands, changes] = args as Parameters<Operations['commit']>
-    return commands.length + changes.length > 0 ? 'commit' : null
-  }
-  if (operation === 'transact') {
-    const [, commands, statements, { isAborted }] = args as Parameters<Operations['transact']>
-    const hasWrites = commands.length > 0 || statements.some(([[method]]) => method !== 'Query')
-    return hasWrites && !isAborted ? 'commit' : null
-  }
-  if (!isWrite(operation, args[0])) return null
+  if (!isWrite(operation, args)) return null
+  if (operation === 'commit' || operation === 'transact') return 'commit'
   return operation === 'command' || operation === 'transaction' ? 'keys' : 'rows'
 }
 
@@ -65,8 +57,8 @@ function refuse(step: RunningStep, write: keyof typeof WRITES): Promise<never> {
   return Promise.reject(
     stopStep(
       step,
-      `${problem} outside its transaction() and backfill(), so an interruption would repeat the write`,
-      `${remedy} The step receives these functions: run({ transaction, backfill }). If release 0.11.0 has begun this step, finish it with that release first.`,
+      `${problem} outside its transaction() and backfill(), so an interruption would repeat the write; write through tx, or wrap the call in db.outside() if it is independent or has only inherited the step's async context`,
+      `${remedy} The step receives these functions: run({ transaction, backfill }). ${INHERITED_CONTEXT} If release 0.11.0 has begun this step, finish it with that release first.`,
     ),
   )
 }

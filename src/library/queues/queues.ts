@@ -20,9 +20,10 @@ import { abortable, droppable, signalOf, withoutSignal } from '../abortable.ts'
 import { AtomicBuilder } from '../atomic.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { decodeReply, encodeArgument } from '../keys.ts'
-import { awaitedByStep, outsideStep } from '../migrations/running-step.ts'
+import { awaitedByStep } from '../migrations/running-step.ts'
 import { refuseAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
+import { outside } from '../transactions/callback-context.ts'
 import { CLOSED, type NodeTransport } from '../transport.ts'
 import { guardOptions } from '../unknown-options.ts'
 import type { BatchingTransport } from './add-batches.ts'
@@ -77,7 +78,7 @@ export function createQueues(
     ),
     work(handler, options = {}) {
       if (isClosing) throw new HoldfastError(CLOSED)
-      const worker = outsideStep(
+      const worker = outside(
         () => new JobWorker(node, name, handler, options, { isolation, policy: transport.policy }),
       )
       workers.add(worker)

@@ -20,6 +20,7 @@ import { HANDLER_TIMEOUT } from '../../state/keys/types/queue/queue-stats.ts'
 import { AtomicBuilder } from '../atomic.ts'
 import type { HandlePolicy } from '../handle-policy.ts'
 import { trace } from '../tracing.ts'
+import { outside } from '../transactions/callback-context.ts'
 import type { NodeTransport } from '../transport.ts'
 import type { Isolation } from './isolation.ts'
 import { describeError, isShortage, printError, ShortageBackoff } from './job-errors.ts'
@@ -375,7 +376,7 @@ export class JobWorker implements QueueWorker {
   #report(error: unknown, job?: JobInfo<unknown>): void {
     const { onError } = this.#options
     // Run the callback in a microtask, so that an exception in it cannot leave a job unsettled.
-    if (onError) queueMicrotask(() => onError(error, job))
+    if (onError) queueMicrotask(() => outside(() => onError(error, job)))
     else printError(this.#name, error, job)
   }
 }

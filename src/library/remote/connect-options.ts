@@ -23,6 +23,8 @@ export type RemoteSettings = {
   /** The commands that start each connection. */
   readonly setup: readonly (readonly ByteString[])[]
   readonly database: ByteString
+  /** The database that `setup` selects. Default: 0. */
+  readonly redisDatabase?: number
   readonly policy: ResolvedPolicy
   /** How long an operation without a deadline, such as a backup, is retried. Default: the policy's deadline. */
   readonly retryMs?: number
@@ -87,6 +89,7 @@ export function resolveSettings(url: string, options: ConnectOptions): RemoteSet
         ...(clientName === undefined ? [] : [['hello', '2', 'setname', clientName]]),
       ],
       database: utf8ToBytes(decodeURIComponent(path || 'default')),
+      redisDatabase,
       policy: resolvePolicy({ ...others, hosts, username, password }, []),
     }
   } catch (error) {

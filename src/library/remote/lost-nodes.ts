@@ -13,6 +13,8 @@ import {
 import type { RespReply } from '../../client/resp-parser.ts'
 
 export class LostNodes {
+  /** The cluster of the node that has identified itself last. */
+  clusterId: string | null = null
   /** By cluster ID, because the handle's addresses may come to lead to a restored cluster. */
   readonly #fences = new Map<string, NodeFence>()
   readonly #listeners: (() => void)[] = []
@@ -33,6 +35,7 @@ export class LostNodes {
     if (typeof text !== 'string') return null
     const notice = JSON.parse(text) as FenceNotice
     if (!NOTICE_SHAPE(notice)) return null
+    this.clusterId = notice.clusterId
     const known = this.#fenceOf(notice)
     const merged = this.includes(notice) ? known : mergeFences(known, notice.fence)
     if (merged === known) return notice

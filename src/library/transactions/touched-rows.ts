@@ -18,6 +18,10 @@ export type RowAccess = {
 
 export const ALL_FIELDS = '*'
 
+export function rowName(collection: number, id: Id, shardValue: string | undefined): string {
+  return `${collection} ${id}${shardValue === undefined ? '' : ` ${shardValue}`}`
+}
+
 /**
  * Adds a name for each accessed row and each query to `read` or `written`. `shardValue` is the attempt's tenant, if it
  * uses sharded tables.
@@ -29,8 +33,7 @@ export function addTouchedRows(
 ): void {
   const readFields = new Set<string>()
   for (const { statement, collection, readIds, writtenIds } of accesses) {
-    const nameOf = (id: Id): string =>
-      `${collection} ${id}${shardValue === undefined ? '' : ` ${shardValue}`}`
+    const nameOf = (id: Id): string => rowName(collection, id, shardValue)
     for (const id of readIds ?? (statement[0] === 'Query' ? [toWideJson(statement)] : []))
       read.add(nameOf(id))
     for (const field of fieldsReadBy(statement, readIds)) readFields.add(`${collection} ${field}`)

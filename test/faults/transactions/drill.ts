@@ -153,7 +153,7 @@ function hang(): Promise<void> {
       .transaction(async (tx) => {
         await tx.keys.get(marker)
         await tx.table(tableOf(id)).update([id], { balance: increment(-1) }, { returning: true })
-        if (tx.attempt < stuckAttempt) return handle(1).keys.increment(marker)
+        if (tx.attempt < stuckAttempt) return handle(1).outside(() => handle(1).keys.increment(marker))
         counts.stuck += 1
         return new Promise(() => resolve())
       }, DEADLINE)

@@ -182,7 +182,7 @@ export const DEFAULT_CASES: Cases = {
     }
   },
 
-  async 'a writing callback cannot read through db, but can search and start later work'(db) {
+  async 'a commit checks the reads through db, and a callback can start later work'(db) {
     const options = { dimension: 2, schema: { n: 'integer', parent: 'integer?' } } as const
     const plain = await db.tables.create('outside_reads', options)
     const { counters } = db.tables.relate(
@@ -190,7 +190,14 @@ export const DEFAULT_CASES: Cases = {
       { counters: { up: { one: 'counters', from: 'parent' } } },
     )
     await counters.insert([{ id: 1, n: 0, parent: 1, vector: [1, 0] }])
+    let id = 1
+    const change = async () => {
+      await counters.update([1], { n: id })
+      await counters.insert([{ id: ++id, n: 0, vector: [0, 1] }])
+      await db.keys.increment('outside')
+    }
     for (const read of [
+      () => counters.search([1, 0], { limit: 1, with: { up: true } }),
       () => counters.getBy({ id: 1 }),
       () => counters.get([1], { with: { up: true } }),
       () => counters.count(),
@@ -202,12 +209,16 @@ export const DEFAULT_CASES: Cases = {
       () => db.keys.revision('outside'),
       () => db.keys.transaction([['get', 'outside']]),
       () => db.transaction((tx) => tx.table(plain).count(), { readOnly: true }),
-    ])
-      await assert.rejects(
-        db.transaction<unknown>(read),
-        invalid(/a read through db .* use tx\.table/),
-        String(read),
-      )
+    ]) {
+      const attempts = await db.transaction(async ({ attempt }) => {
+        await read()
+        if (attempt === 1) await db.outside(change)
+        return attempt
+      })
+      assert.equal(attempts, 2, String(read))
+    }
+    await counters.deleteMany({ where: { id: { gt: 1 } } })
+    await counters.update([1], { n: 0 })
     const ended = Promise.withResolvers<void>()
     const { later } = await db.transaction(async () => {
       assert.equal((await counters.search([1, 0], { with: { up: true } }))[0]?.row.up?.id, 1)

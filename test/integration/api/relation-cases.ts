@@ -179,7 +179,7 @@ export const RELATION_CASES: Cases = {
         }),
         tx.table(comments).delete([7]),
       ])
-      if (tx.attempt === 1) await other.tables.get(comments.name).delete([0])
+      if (tx.attempt === 1) await other.outside(() => other.tables.get(comments.name).delete([0]))
       return rows.map((row) => `${row.id}: ${row.comments.length}, ${row._count.comments}`)
     })
     await other.close()

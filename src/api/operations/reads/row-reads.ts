@@ -108,7 +108,7 @@ export function rowReadOf(
     case 'query':
       return queryRead(selection as OrderedQuery, mayPack, drawSeed)
     case 'page':
-      return pageRead(selection as OrderedQuery)
+      return pageRead(selection as OrderedQuery, drawSeed)
     case 'count':
       return countRead(selection as Filter, drawSeed)
     case 'aggregate':
@@ -144,7 +144,7 @@ function countRead(options: Filter, drawSeed: DrawSeed): RowRead {
   }
 }
 
-function pageRead(options: OrderedQuery): RowRead {
+function pageRead(options: OrderedQuery, drawSeed: DrawSeed): RowRead {
   let planned: Pick<QueryRequest, 'orderBy'> & { readonly output: OutputFields; readonly limit: number }
   return {
     planner(call, collection) {
@@ -156,7 +156,7 @@ function pageRead(options: OrderedQuery): RowRead {
       // One more row shows whether another page follows.
       return planRowQuery(collection, {
         ...request,
-        filter: withSeed(call.random, filter),
+        filter: withSeed({ u32: () => drawSeed(call) }, filter),
         limit: limit + 1,
       })
     },
@@ -168,7 +168,7 @@ function pageRead(options: OrderedQuery): RowRead {
         next: rows.count > limit ? cursorAt(collection, orderBy, rows, limit - 1) : null,
       }
     },
-    compared: () => assert.fail('a transaction that can write reads no pages'),
+    compared: (collection) => comparedOf(projectionOf(collection, options).output ?? planned.output, 0),
   }
 }
 

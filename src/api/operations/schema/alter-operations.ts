@@ -28,7 +28,7 @@ import {
   MICROSECONDS_HINT,
   namesOf,
 } from '../../../state/tables/schema.ts'
-import { declaredSchema, shardKeyOf } from '../../../state/tables/sharding.ts'
+import { declaredSchema, idFieldOf, shardKeyOf } from '../../../state/tables/sharding.ts'
 import { showValue } from '../../../state/tables/values/bad-value.ts'
 import { isOptional } from '../../../state/tables/values/spread-column.ts'
 import type { SchemaChanges } from '../../alter-types.ts'
@@ -50,6 +50,8 @@ export type FieldHistory = {
   readonly createdMs: number
   readonly hasNamedPartitions: boolean
   readonly shardBy?: string | undefined
+  /** The name of the ID field. Release 0.12 omits it. */
+  readonly key?: string
   /** The current names. */
   readonly fields?: readonly string[]
 }
@@ -124,6 +126,7 @@ function historyOf({ schema, createdMs, partitions, hasPartitionKey }: Collectio
   return {
     createdMs,
     fields: schema.fields.map((field) => field.name),
+    key: idFieldOf(schema).name,
     shardBy: shardKeyOf(schema)?.name,
     hasNamedPartitions: partitions.length > 1 && !hasPartitionKey,
     renamed: fields.map(namesOf).filter(({ length }) => length > 1),
