@@ -7,7 +7,6 @@ import type { Verdict } from '../../../sim/checkers/linearizability.ts'
 import type { KeyHistory } from '../../../sim/workloads/keys/key-history.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import type { Fault } from './faults/fault.ts'
-import { HANG_TIMEOUT_MS } from './hang-timeout.ts'
 import { HistoryClients } from './history-clients.ts'
 import type { NemesisWorld } from './nemesis-world.ts'
 import type { PauseMeter } from './pause-meter.ts'
@@ -39,10 +38,11 @@ export type RoundOptions = {
   readonly durationMs: number
   readonly random: SimRandom
   readonly pauses: PauseMeter
+  readonly hangTimeoutMs: number
 }
 
 export async function runRound(world: NemesisWorld, options: RoundOptions): Promise<RoundResult> {
-  const { round, faults, durationMs, random, pauses } = options
+  const { round, faults, durationMs, random, pauses, hangTimeoutMs } = options
   const findings: string[] = []
   const clients = new HistoryClients(round, world.cluster.endpoints, random.fork('clients'), findings)
   const { histories } = clients
@@ -56,14 +56,14 @@ export async function runRound(world: NemesisWorld, options: RoundOptions): Prom
     }),
   )
   const faultsEndMs = performance.now()
-  const failure = await awaitRecovery(world)
+  const failure = await awaitRecovery(world, hangTimeoutMs)
   const healedMs = performance.now() - faultsEndMs
   if (failure !== null) findings.push(`the cluster did not recover: ${failure}\n${world.cluster.logs()}`)
   await sleep(AFTER_MS)
   const pauseMs = pauses.stop()
   await clients.stop()
   for (const node of world.cluster.nodes)
-    if (failure === null && !(await clients.readAllKeys(node, HANG_TIMEOUT_MS)))
+    if (failure === null && !(await clients.readAllKeys(node, hangTimeoutMs)))
       findings.push(`${node.id} did not respond after the faults were removed`)
   const verdict = clients.checkLinearizability()
   findings.push(...world.findings.splice(0))
@@ -84,8 +84,8 @@ export async function runRound(world: NemesisWorld, options: RoundOptions): Prom
 }
 
 /** Removes the faults, and waits for the cluster. Returns null once it has recovered, and otherwise the reason why it has not. */
-async function awaitRecovery(world: NemesisWorld): Promise<string | null> {
-  const deadlineMs = performance.now() + HANG_TIMEOUT_MS
+async function awaitRecovery(world: NemesisWorld, hangTimeoutMs: number): Promise<string | null> {
+  const deadlineMs = performance.now() + hangTimeoutMs
   world.heal()
   await world.untilStarted()
   for (;;) {
@@ -94,7 +94,7 @@ async function awaitRecovery(world: NemesisWorld): Promise<string | null> {
     // Nothing restarts a node from here on, so a longer wait cannot help.
     const exited = world.cluster.nodes.find((node) => !node.isRunning)
     if (exited !== undefined) return `${exited.id} has exited`
-    if (performance.now() > deadlineMs) return `after ${HANG_TIMEOUT_MS} ms, ${unsettledReason}`
+    if (performance.now() > deadlineMs) return `after ${hangTimeoutMs} ms, ${unsettledReason}`
     await sleep(POLL_MS)
   }
 }

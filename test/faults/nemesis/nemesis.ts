@@ -26,6 +26,7 @@ import type { Fault } from './faults/fault.ts'
 import { LEADER_FAULTS, writerOptionsFor } from './faults/leader-faults.ts'
 import { NETWORK_FAULTS } from './faults/network-faults.ts'
 import { PROCESS_FAULTS } from './faults/process-faults.ts'
+import { HANG_TIMEOUT_MS } from './hang-timeout.ts'
 import { connectIoredis } from './ioredis-connection.ts'
 import { LibraryWriter } from './library-writer.ts'
 import { NemesisReport } from './nemesis-report.ts'
@@ -66,6 +67,8 @@ const together = numberOption('--together', values.together)
 const ALL_FAULTS = [...PROCESS_FAULTS, ...NETWORK_FAULTS, ...DISK_FAULTS, ...LEADER_FAULTS]
 const FAULT_MS_MIN = 300
 const FAULT_MS_MAX = 5_000
+/** Without syncs, a power cut may leave the cluster unable to recover. That run is meant to fail, so it gives up sooner. */
+const hangTimeoutMs = values['no-sync'] ? 15_000 : HANG_TIMEOUT_MS
 
 function chooseFaults(usesNamespaces: boolean): readonly Fault[] {
   const names = values.faults.split(',').filter((name) => name !== '')
@@ -107,7 +110,14 @@ async function injectFaults(
       round += 1
       const roundRandom = random.fork(`round-${round}`)
       const durationMs = roundRandom.between(FAULT_MS_MIN, FAULT_MS_MAX)
-      const result = await runRound(world, { round, faults: chosen, durationMs, random: roundRandom, pauses })
+      const result = await runRound(world, {
+        round,
+        faults: chosen,
+        durationMs,
+        random: roundRandom,
+        pauses,
+        hangTimeoutMs,
+      })
       report.add(result)
       report.memory(world.memory())
       if (values.verbose) console.error(report.line(result))
