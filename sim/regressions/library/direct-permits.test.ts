@@ -6,10 +6,12 @@ import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Collection, Database } from '../../../src/api/api.ts'
 import { READ_PLANNER } from '../../../src/api/operations/reads/plan-read.ts'
+import { StateStore } from '../../../src/replica/state/state-store.ts'
 import { SharedClock } from '../../../src/runtime/shared-clock.ts'
 import { ShardSchedule } from '../../../src/server/tables/compaction/shard-schedule.ts'
 import type { DirectPermit } from '../../../src/server/tables/direct-permits.ts'
 import { originOf } from '../../../src/server/tables/service/call-dispatcher.ts'
+import { isInState, isServed } from '../../../src/server/tables/shard-scope.ts'
 import { type DirectAccess, DirectReads } from '../../../src/server/views/direct-reads.ts'
 import { ViewHost } from '../../../src/server/views/view-host.ts'
 import { finish } from '../../../src/state/tables/task.ts'
@@ -29,6 +31,8 @@ type Rig = ConnectScenario & {
   readonly node: SimNode
   /** Counts the rows of `name` directly, under the latest permit or a new one. Null if the read would go to the node. */
   readonly count: (name?: string) => number | null
+  /** The shard of the latest permit, unless that has been revoked. */
+  readonly permitted: () => string | null
 }
 
 function scenario(title: string, script: (rig: Rig, t: TestContext) => Promise<void>): void {
@@ -62,8 +66,9 @@ function scenario(title: string, script: (rig: Rig, t: TestContext) => Promise<v
         const result = permit && finish(reads.read(permit.firstShard, ['count', name, {}], () => true))
         return result && (decodeByteString(result.bytes) as number)
       }
+      const permitted = (): string | null => (permit?.epoch === epoch ? permit.firstShard : null)
       await connected.wait(500)
-      await script({ ...connected, db, rows: db.tables.get('rows'), node, count }, t)
+      await script({ ...connected, db, rows: db.tables.get('rows'), node, count, permitted }, t)
     }),
   )
 }
@@ -107,8 +112,20 @@ scenario('a permit ends before a change of a name is acknowledged', async ({ db,
   assert.equal(count('alias'), null)
 })
 
-scenario('a permit ends when its slot leaves the group', async (rig) => {
-  const { cluster, wait } = rig
+scenario('a permit ends when its slot leaves the group', async (rig, { mock }) => {
+  const { cluster, wait, permitted } = rig
+  // oxlint-disable-next-line typescript/unbound-method -- it is applied to the store
+  const { write } = StateStore.prototype
+  // The move's next write to the control group would revoke the permit too, so look at it when the source stops serving.
+  const permitsAfterLeaving: (string | null)[] = []
+  mock.method(StateStore.prototype, 'write', function (this: StateStore, ...args: Parameters<typeof write>) {
+    const [shard, { scope }] = [permitted(), this]
+    write.apply(this, args)
+    // Only the scope of a data group is a list of slot ranges.
+    if (!this.scope.startsWith('[')) return
+    if (shard !== null && isInState(scope, shard, 'sending') && !isServed(this.scope, shard))
+      permitsAfterLeaving.push(permitted())
+  })
   const client = new RedisClient(cluster.network.attach('operator', createSimClock(cluster.scheduler)))
   await client.connect('n1', REDIS_PORT)
   const place = async (...words: string[]): Promise<void> => {
@@ -121,13 +138,17 @@ scenario('a permit ends when its slot leaves the group', async (rig) => {
   await checkDuring(rig, async () => {
     for (const group of ['2', '1']) await place('MOVE', SLOT, SLOT, group)
   })
+  assert.deepEqual(permitsAfterLeaving, [null, null])
 })
 
 scenario('a permit ends when its replica fails', async (rig) => {
   const { node, wait, count } = rig
   await checkDuring(rig, async () => {
     node.failEngine('EIO')
-    while (count() !== null) await wait(10)
+    for (let waitedMs = 0; count() !== null; waitedMs += 10) {
+      assert(waitedMs < 30_000, 'the permit has outlived its replica')
+      await wait(10)
+    }
     node.failEngine(null)
     while (count() === null) await wait(10)
   })
