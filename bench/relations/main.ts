@@ -174,4 +174,5 @@ report(
   'relations',
   results,
   `${rounds} rounds of ${ms / 1_000} s with ${callers === 1 ? 'one caller' : `${callers} callers`}, after a warm-up of ${warmUpMs / 1_000} s for each read`,
+  stores.filter((store) => store !== 'postgres'),
 )

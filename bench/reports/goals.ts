@@ -19,13 +19,21 @@ function extreme(pick: (...values: number[]) => number, values: readonly Value[]
   return measured.length === 0 ? null : pick(...measured)
 }
 
-export function requestGoals(loads: Loads): Target[] {
+/** `loads` has the run of `open()`, and `remote` that of the other handles. */
+export function requestGoals(loads: Loads, remote: Loads): Target[] {
   return [
     ...(['open()', 'shared', 'connect()'] as const).map((handle) =>
       goal(
         `Chat turns/s with 32 callers, \`${handle}\` ÷ PostgreSQL`,
         ['≥', handle === 'connect()' ? 1 : 1.5],
-        ratio(loads[LOADS.turns.title], handle, POSTGRES),
+        ratio((handle === 'open()' ? loads : remote)[LOADS.turns.title], handle, POSTGRES),
+      ),
+    ),
+    ...[LOADS.get, LOADS.gets, LOADS.recent, LOADS.recents, LOADS.search, LOADS.searches].map(({ title }) =>
+      goal(
+        `${title}: rate of \`open()\` without signals ÷ PostgreSQL`,
+        ['≥', 2],
+        ratio(loads[title], 'open(), no signals', POSTGRES),
       ),
     ),
     ...[LOADS.get, LOADS.commit].map(({ title }) =>

@@ -22,7 +22,7 @@ import {
   typeGoals,
 } from './goals.ts'
 import { fillBlock } from './markdown.ts'
-import type { Loads } from './rounds.ts'
+import type { Figure, Loads, StoreRounds } from './rounds.ts'
 import { targetTable } from './targets.ts'
 
 export const HEADLINE_FILE = join(RESULTS, 'headline.json')
@@ -31,34 +31,61 @@ export function readHeadline(): Headline {
   return JSON.parse(readFileSync(HEADLINE_FILE, 'utf8')) as Headline
 }
 
-function readComparison(name: string): Comparison {
-  const run = readRuns<Comparison>(RESULTS, name).at(-1)
-  if (run === undefined) throw new Error(`${RESULTS} has no ${name}.json`)
+/** The latest run that covers `handle`. A run that does not distinguish handles covers the name of its file. */
+function readComparison(name: string, handle = name): Comparison {
+  const run = readRuns<Comparison>(RESULTS, name).findLast(({ covers }) => covers.includes(handle))
+  if (run === undefined) throw new Error(`${RESULTS} has no run of ${handle} in ${name}.json`)
   return run
 }
 
-const loadsOf = (name: string): Loads => readComparison(name).loads
+const loadsOf = (name: string, handle?: string): Loads => readComparison(name, handle).loads
 
 /** The tables of a saved comparison, followed by its method, release and host. */
-function block(name: string, tables: (loads: Loads) => readonly string[]): string {
-  const { loads, method, environment } = readComparison(name)
+function block(name: string, tables: (loads: Loads) => readonly string[], handle?: string): string {
+  const { loads, method, environment } = readComparison(name, handle)
   return [...tables(loads), `Medians of ${method}. Measured with ${environment}.\n`].join('\n')
 }
 
-function tableBlocks(): Record<string, string> {
-  const handles = [
-    ['open()', POSTGRES],
-    ['connect()', POSTGRES],
-  ] as const
+function withoutStores(loads: Loads, ...names: string[]): Loads {
+  const kept = (stores: StoreRounds): StoreRounds =>
+    Object.fromEntries(Object.entries(stores).filter(([name]) => !names.includes(name)))
+  return Object.fromEntries(Object.entries(loads).map(([load, stores]) => [load, kept(stores)]))
+}
+
+/** A benchmark's handles may come from different runs, so each table has one kind of handle and the peers of its run. */
+function handleBlocks(): Record<string, string> {
+  const tables =
+    (figures: readonly Figure[], handles: readonly string[], omitted: readonly string[]) => (loads: Loads) =>
+      figures.map((figure, at) =>
+        renderFigure(
+          withoutStores(loads, ...omitted),
+          figure,
+          at > 0 ? [] : handles.map((handle) => [handle, POSTGRES]),
+        ),
+      )
+  const embedded = ['open()', 'open(), no signals']
+  const figures = ['perSecond', 'cpuUs'] as const
   return {
-    request: block('request', (loads) => [
-      renderFigure(loads, 'perSecond', handles),
-      renderFigure(loads, 'cpuUs'),
-    ]),
-    relations:
-      readRuns(RESULTS, 'relations').length === 0
-        ? 'No run is saved.\n'
-        : block('relations', (loads) => [renderFigure(loads, 'cpuUs', handles)]),
+    request: block('request', tables(figures, embedded, ['shared', 'connect()']), 'open'),
+    'request-remote': block(
+      'request',
+      tables(figures, ['connect()'], [...embedded, 'SQLite', 'Empty handoffs']),
+      'connect',
+    ),
+    relations: block('relations', tables(figures, ['open()'], ['connect()']), 'open'),
+    'relations-remote': block('relations', tables(['cpuUs'], ['connect()'], embedded), 'connect'),
+  }
+}
+
+function tableBlocks(): Record<string, string> {
+  return {
+    ...handleBlocks(),
+    'limited-cpu': block('limited-cpu', (loads) => {
+      const [ours = '', released = ''] = Object.keys(Object.values(loads)[0] ?? {})
+      return (['perSecond', 'p99Ms', 'maxMs', 'cpuUs'] as const).map((figure) =>
+        renderFigure(loads, figure, figure.endsWith('Ms') ? [] : [[ours, released]]),
+      )
+    }),
     application: block('application', (loads) => [renderFigure(loads, 'serverUs')]),
     tenants: block('tenants', (loads) => [renderFigure(loads, 'serverUs'), renderFigure(loads, 'memoryMib')]),
   }
@@ -92,20 +119,21 @@ function keyBlocks(): Record<string, string> {
 }
 
 function tenantSearchBlocks(): Record<string, string> {
+  const embedded = (loads: Loads): string[] => [renderTenantSearches(loads, 'open()', 'zvec')]
   return {
-    'tenants-50k': block('vectors-tenants-wide-50k', (loads) => [
-      renderTenantSearches(loads, 'open()', 'zvec'),
-      renderTenantSearches(loads, 'connect()', 'pgvector'),
-    ]),
-    'tenants-500k': block('vectors-tenants-wide-500k', (loads) => [
-      renderTenantSearches(loads, 'open()', 'zvec'),
-    ]),
+    'tenants-50k': block('vectors-tenants-wide-50k', embedded, 'library'),
+    'tenants-50k-remote': block(
+      'vectors-tenants-wide-50k',
+      (loads) => [renderTenantSearches(loads, 'connect()', 'pgvector')],
+      'connect',
+    ),
+    'tenants-500k': block('vectors-tenants-wide-500k', embedded, 'library'),
   }
 }
 
 function targetBlock(vectors: VectorResults): string {
   return targetTable([
-    ...requestGoals(loadsOf('request')),
+    ...requestGoals(loadsOf('request', 'open'), loadsOf('request', 'connect')),
     ...applicationGoals(loadsOf('application'), loadsOf('tenants')),
     ...queueGoals(loadsOf('queues')),
     ...vectorTargets(vectors),

@@ -2,10 +2,11 @@
  * A whole request, one chat turn, on Holdfast and on PostgreSQL with pgvector; its single calls also on SQLite. Needs
  * bench/application/setup.sh.
  *
- *   node bench/request/main.ts [--only open,shared,connect,sqlite,handoffs,postgres] [--loads turns,turn,get,recent,search,commit]
+ *   node bench/request/main.ts [--only open,shared,connect,sqlite,handoffs,postgres] [--loads turns,turn,get,gets,…]
  *     [--before 0.10.0] [--no-signals] [--rounds 3] [--seconds 10] [--warm-up 12000] [--users 128] [--busy] [--profile DIRECTORY]
  *
- * `--seconds` applies to the turns of 32 callers; a load with one caller runs for at most a second. `--warm-up` is a number of calls.
+ * `--seconds` applies to the turns of 32 callers; a load with one writer runs for at most a second, and one of reads for 0.4 s.
+ * `--warm-up` is a number of calls.
  * `--no-signals` adds each handle without abort signals. `--busy` does not wait for the host to become idle. `--profile` saves a CPU
  * profile of each load and thread, and lists the functions with the most self time.
  */
@@ -47,7 +48,8 @@ const TITLES: Readonly<Record<Setup['name'], string>> = {
   postgres: POSTGRES,
 }
 const HANDLES = ['open', 'shared', 'connect']
-const ONE_CALLER_MS = 1_000
+const ONE_WRITER_MS = 1_000
+const READS_MS = 400
 const PROFILE_MS = 3_000
 const PROFILE_FUNCTIONS = 25
 
@@ -106,7 +108,11 @@ async function start(
         resizePool: name === 'postgres' ? (size) => void (poolSize = size) : undefined,
         run: (extent) => child.run({ ...extent, call, callers, poolSize }),
       }
-      return (child.firstMessage as CallName[]).includes(call) ? [contender] : []
+      // SQLite is synchronous, and the handoffs are the floor for one caller.
+      const applies =
+        (child.firstMessage as CallName[]).includes(call) &&
+        (callers === 1 || (name !== 'sqlite' && name !== 'handoffs'))
+      return applies ? [contender] : []
     },
   }
 }
@@ -144,11 +150,12 @@ await settle(2_000)
 const results: Record<string, StoreRounds> = {}
 for (const load of loads) {
   const { title, call, callers } = LOADS[load]
+  const writes = call === 'turn' || call === 'commit'
   const plan = {
     callers,
     rounds,
-    ms: callers > 1 ? ms : Math.min(ms, ONE_CALLER_MS),
-    settle: call === 'turn' || call === 'commit' ? () => settle(200) : undefined,
+    ms: load === 'turns' ? ms : Math.min(ms, writes ? ONE_WRITER_MS : READS_MS),
+    settle: writes ? () => settle(200) : undefined,
   }
   results[title] = await compare(
     title,
@@ -161,5 +168,6 @@ for (const load of loads) {
 report(
   'request',
   results,
-  `${rounds} rounds of ${ms / 1_000} s with ${CALLERS} callers, and of ${Math.min(ms, ONE_CALLER_MS) / 1_000} s with one`,
+  `${rounds} rounds of ${ms / 1_000} s for the turns of ${CALLERS} callers, ${Math.min(ms, ONE_WRITER_MS) / 1_000} s for one writer and ${Math.min(ms, READS_MS) / 1_000} s for reads`,
+  names.filter((name) => HANDLES.includes(name)),
 )

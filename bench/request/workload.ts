@@ -18,6 +18,9 @@ export const LOADS = {
   get: { title: 'Row by id', call: 'get', callers: 1 },
   recent: { title: 'Last 20', call: 'recent', callers: 1 },
   search: { title: 'Search', call: 'search', callers: 1 },
+  gets: { title: `Row by id, ${CALLERS} callers`, call: 'get', callers: CALLERS },
+  recents: { title: `Last 20, ${CALLERS} callers`, call: 'recent', callers: CALLERS },
+  searches: { title: `Search, ${CALLERS} callers`, call: 'search', callers: CALLERS },
   commit: { title: 'Commit', call: 'commit', callers: 1 },
 } as const
 export type LoadName = keyof typeof LOADS

@@ -38,8 +38,11 @@ export function buildsOf(before: string | undefined): Build[] {
 export type Benchmark = {
   readonly rounds: number
   readonly ms: number
-  /** Prints the results, and with `--results` saves them as `NAME.json` in that directory. */
-  readonly report: (name: string, loads: Loads, method?: string) => void
+  /**
+   * Prints the results, and with `--results` saves them as `NAME.json` in that directory. If the run names the handles that it `covers`,
+   * the file keeps the earlier runs of other handles.
+   */
+  readonly report: (name: string, loads: Loads, method?: string, covers?: readonly string[]) => void
 }
 
 export function startBenchmark(values: {
@@ -55,9 +58,9 @@ export function startBenchmark(values: {
   return {
     rounds,
     ms: 1_000 * seconds,
-    report(name, loads, method = `${rounds} rounds of ${seconds} s`) {
+    report(name, loads, method = `${rounds} rounds of ${seconds} s`, covers = [name]) {
       console.log(renderLoads(loads))
-      const run: Comparison = { ...record, covers: [name], method, loads }
+      const run: Comparison = { ...record, covers, method, loads }
       if (values.results !== undefined) console.error(`saved in ${saveRun(values.results, name, run)}`)
     },
   }

@@ -11,14 +11,17 @@ export type TaskProcess<Task, Done> = AsyncDisposable & {
   readonly run: (task: Task) => Promise<Done>
 }
 
+/** `launcher` is the prefix of a command line, such as `taskset -c 0`. It must run the command in its own process. */
 export async function startTaskProcess<Task extends object, Done>(
   path: string,
   setup: { readonly name: string },
   variables: Readonly<Record<string, string>> = {},
+  launcher: readonly string[] = [],
 ): Promise<TaskProcess<Task, Done>> {
   // A reply can hold 100,000 latencies, which JSON would encode too slowly.
   const options = { env: { ...process.env, ...variables }, serialization: 'advanced' } as const
-  const child = fork(path, [JSON.stringify(setup)], options)
+  const [execPath, ...execArgv] = [...launcher, process.execPath, ...process.execArgv]
+  const child = fork(path, [JSON.stringify(setup)], { ...options, execPath, execArgv })
   const exited = once(child, 'exit').then(() => assert.fail(`the application process ${setup.name} exited`))
   const reply = async (): Promise<unknown> => (await Promise.race([once(child, 'message'), exited]))[0]
   return {

@@ -121,7 +121,12 @@ async function compare(name: string, data: DataSet, stores: readonly RunningStor
     ([title, entries]) => `${Math.min(...entries.map(({ recall }) => recall)).toFixed(4)} for ${title}`,
   )
   const method = `${rounds} rounds of ${measureMs / 1_000} s on ${data.rows.toLocaleString('en-US')} rows`
-  report(`vectors-tenants-${name}`, loads, `${method}, with a lowest recall of ${recalls.join(', ')}`)
+  report(
+    `vectors-tenants-${name}`,
+    loads,
+    `${method}, with a lowest recall of ${recalls.join(', ')}`,
+    stores.filter(isCurrent).map((store) => store.name),
+  )
 }
 
 const setNames = Object.keys(SETS) as (keyof typeof SETS)[]
