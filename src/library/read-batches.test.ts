@@ -66,6 +66,19 @@ test('the reads of a batch that is too large for the free memory are sent alone'
   assert.deepEqual(await counts, [0, 1])
 })
 
+test('after the node has refused a batch, the next such reads are sent alone at once', async () => {
+  const { sent, countTwice } = setUp()
+  const counts = countTwice()
+  await nextTurn()
+  sent.pop()?.reject(new HoldfastError({ code: 'parameterInvalid', message: 'not in a batch' }))
+  await nextTurn()
+  for (const { resolve } of sent.splice(0)) resolve(0)
+  await counts
+  void countTwice()
+  await nextTurn()
+  assert.deepEqual(sent.map(({ operation }) => operation), ['count', 'count'])
+})
+
 test('direct reads leave in small batches before their tick ends, and others in full ones', () => {
   for (const readsDirectly of [true, false]) {
     const { batches, sent } = setUp(readsDirectly)
