@@ -103,7 +103,7 @@ function rowsOnly(...rows: readonly RowRequest[]): AtomicCommit {
   return { ...commandsOnly(), rows }
 }
 
-test('a commit is one log entry, and its filters match the rows as they were before it', async () => {
+test('a commit is one log entry, and its row changes run in call order', async () => {
   const world = await begin(createRequest(NAME, { ...SHAPE, shardCount: 3 }))
   await world.call(
     'Upsert',
@@ -118,10 +118,13 @@ test('a commit is one log entry, and its filters match the rows as they were bef
   const changes = rowsOnly(
     upsertChange(NAME, [
       [1, 1],
+      [7, 1],
+    ]),
+    deleteChange(NAME, 'serial == 1'),
+    upsertChange(NAME, [
       [5, 1],
       [6, 1],
     ]),
-    deleteChange(NAME, 'serial == 1'),
     deleteChange(NAME, 'id in [6]'),
   )
   await world.commit({ ...changes, commands: FIRST.commands })
@@ -130,7 +133,6 @@ test('a commit is one log entry, and its filters match the rows as they were bef
     [await world.rows(), await world.jobs()],
     [
       [
-        [1, 1],
         [4, 2],
         [5, 1],
       ],
