@@ -39,8 +39,12 @@ export const CORE_JOBS: Readonly<Record<string, number>> = {
   'test/integration/storage/start-retries.test.ts': 2,
   'test/integration/storage/storage-recovery.test.ts': 39,
 
+  // The data of the oldest and the newest release.
+  'test/integration/backups/release-ends.test.ts': 100,
+
   // The library as its users see it.
   'sim/regressions/library/*.test.ts': 250,
+  'test/integration/library/direct-history.test.ts': 25,
   'test/integration/library/library-api.test.ts': 83,
   'test/integration/library/library-direct.test.ts': 10,
   'test/integration/manual/library-manual.test.ts': 67,
@@ -50,7 +54,7 @@ export const CORE_JOBS: Readonly<Record<string, number>> = {
 export const GATE_SUITES: Readonly<Record<string, number>> = {
   quick: 84,
   workflows: 2,
-  seeds: 480,
+  seeds: 280,
   soak: 60,
   call_cost: 90,
   nemesis: 40,

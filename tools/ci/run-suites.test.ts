@@ -94,7 +94,7 @@ test('a pass stays valid until a file that its suite reads changes', async (t) =
   }
   write(
     'checks/main.mjs',
-    "// See docs/design.md\nimport '../shared/helper.mjs'\nconst page = (name) => `docs/guide/${name}.md`\n",
+    "// See pages/design.md\nimport '../shared/helper.mjs'\nconst page = (name) => `pages/guide/${name}.md`\n",
   )
   write('shared/helper.mjs', '')
   const suites = [{ ...suite('only', 'node checks/main.mjs; printf x >>ran.out'), reads: ['declared/'] }]
@@ -107,7 +107,7 @@ test('a pass stays valid until a file that its suite reads changes', async (t) =
   }
   for (const name of [
     'README.md',
-    'docs/design.md',
+    'pages/design.md',
     'shared/other.mjs',
     'src/a.test.ts',
     'checks/b.test.mjs',
@@ -117,7 +117,7 @@ test('a pass stays valid until a file that its suite reads changes', async (t) =
     'src/a.ts',
     'shared/helper.mjs',
     'checks/data/rows.csv',
-    'docs/guide/new.md',
+    'pages/guide/new.md',
     'declared/a',
   ])
     assert.equal(await repeatsAfterEditOf(name), true, name)
