@@ -40,7 +40,7 @@ export const CORE_JOBS: Readonly<Record<string, number>> = {
   'test/integration/storage/storage-recovery.test.ts': 39,
 
   // The data of the oldest and the newest release.
-  'test/integration/backups/release-ends.test.ts': 100,
+  'test/integration/backups/release-ends.test.ts': 72,
 
   // The library as its users see it.
   'sim/regressions/library/*.test.ts': 250,
@@ -54,7 +54,7 @@ export const CORE_JOBS: Readonly<Record<string, number>> = {
 export const GATE_SUITES: Readonly<Record<string, number>> = {
   quick: 84,
   workflows: 2,
-  seeds: 280,
+  seeds: 330,
   soak: 60,
   call_cost: 90,
   nemesis: 40,

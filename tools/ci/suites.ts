@@ -50,10 +50,14 @@ const GATE: readonly Suite[] = [
   },
   {
     name: 'seeds',
-    summary: '12 fixed seeds of the whole-cluster [simulation](docs/internals/verification.md)',
+    summary: '13 fixed seeds of the whole-cluster [simulation](docs/internals/verification.md)',
     runsFor: RELEASE_AND_NIGHTLY,
     load: 'simulation',
-    parts: ['nice npm run sim -- --seeds 68020001..68020012'],
+    parts: [
+      'nice npm run sim -- --seeds 68020001..68020012',
+      // None of those has both a rolling upgrade and clients of the library.
+      'nice npm run sim -- --seeds 7..7 --upgrades --library',
+    ],
   },
   {
     name: 'soak',
