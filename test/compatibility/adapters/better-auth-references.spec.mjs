@@ -1,6 +1,6 @@
 /** The references of Better Auth's schema, and those of an application's tables to its users. */
 import { betterAuth } from 'better-auth'
-import { expect, test } from 'vitest'
+import { expect, test, vi } from 'vitest'
 import { holdfastAdapter } from '../../../src/adapters/better-auth.ts'
 import { startDatabase } from './database.mjs'
 
@@ -81,6 +81,24 @@ test('the node enforces the references of the schema for other writers', async (
   await users.delete([id])
   expect(await Promise.all(['node_account', 'node_session'].map(count))).toEqual([0, 0])
   expect(await adapter.findMany({ model: 'node_device' })).toMatchObject([{ parentId: null }])
+})
+
+test('a restart accepts the references that a table has, also one that the application has declared', async () => {
+  const schema = { own_device: referring('user') }
+  await db.tables.create('own_device', {
+    id: 'string',
+    schema: { parentId: 'string?' },
+    references: [{ from: 'parentId', table: 'own_user', onDelete: 'cascade' }],
+  })
+  using logged = vi.spyOn(console, 'error')
+  for (const email of ['sales@example.com', 'support@example.com']) {
+    const { auth, signUp, warnings } = authOn('own', schema)
+    const [{ id }, { adapter }] = [await signUp(email), await auth.$context]
+    await adapter.create({ model: 'own_device', data: { parentId: id } })
+    expect(warnings).toEqual([])
+  }
+  expect(await count('own_device')).toBe(2)
+  expect(logged.mock.calls.flat().join()).not.toMatch(/dropReference/)
 })
 
 test('orphans of an earlier release are kept and reported, and deletes still apply every action', async () => {
