@@ -170,6 +170,27 @@ scenario('the calls that depend on a waiting commit keep their order', 1, async 
   )
 })
 
+scenario('a queue call passes a waiting key call, unless that can use its queue', 1, async (s) => {
+  const { db, rows } = s
+  const mail = db.queues.get('mail')
+  const { ended } = await s.startSlow()
+  const commit = db.atomic().updateRows(rows, [1], ADD).set('a', 1).commit()
+  await s.wait(200)
+  const calls = {
+    get: db.keys.get('a'),
+    add: mail.add(1),
+    enqueue: db.atomic().enqueue(mail, 2).commit(),
+    withKey: db.atomic().enqueue('first', 1).delete('lock').commit(),
+    withCheck: db.atomic().check('free', null).enqueue('second', 1).commit(),
+    sameQueue: db.queues.get('first').add(2),
+    scan: db.keys.command('KEYS', '*'),
+    afterScan: mail.add(3),
+  }
+  assert.deepEqual(await s.delayed(calls), ['get', 'withKey', 'withCheck', 'sameQueue', 'scan', 'afterScan'])
+  await Promise.all([ended, commit, ...Object.values(calls)])
+  assert.equal(await calls.get, '1')
+})
+
 scenario('close() waits for a slow commit and for the calls behind it', 1, async (s) => {
   const { ended } = await s.startSlow()
   const append = (text: string) =>

@@ -18,12 +18,13 @@ test('a footprint covers the keys of every command', () => {
 })
 
 test('a value is no key, and a queue command is no call on db.keys', () => {
-  const none = { usesAnyKey: false, tables: [] }
+  const none = { usesAnyKey: false, tables: [], usesOnlyQueues: false }
   assert.deepEqual(footprintOfCall(['command', ['set', 'a', 'b']]), { ...none, keys: ['a'], isKeyCall: true })
   assert.deepEqual(footprintOfCall(['revision', 'a']), { ...none, keys: ['a'], isKeyCall: true })
   assert.deepEqual(footprintOfCall(['command', ['holdfast.qadd', 'a', 'b']]), {
     ...none,
     keys: ['a'],
     isKeyCall: false,
+    usesOnlyQueues: true,
   })
 })

@@ -17,6 +17,8 @@ export type Footprint = {
   readonly tables: readonly string[]
   /** It is a call on `db.keys`. Those keep their order even on different keys. */
   readonly isKeyCall: boolean
+  /** All of its keys are queues, so it may pass a call on `db.keys`. */
+  readonly usesOnlyQueues: boolean
 }
 
 /** The frequent commands whose only key is their first argument. In any other, every argument counts as a key. */
@@ -38,6 +40,7 @@ export function footprintOfCommit([, checks, commands, changes]: Extract<
     usesAnyKey: commands.some(usesAnyKey),
     tables: changes.map(([, table]) => table),
     isKeyCall: false,
+    usesOnlyQueues: checks.length === 0 && commands.every(isQueueCommand),
   }
 }
 
@@ -46,16 +49,22 @@ export function footprintOfCall([operation, argument]: readonly unknown[]): Foot
   const commands = (
     operation === 'transaction' ? argument : [operation === 'revision' ? ['get', argument] : argument]
   ) as readonly Words[]
+  const usesOnlyQueues = commands.every(isQueueCommand)
   return {
     keys: commands.flatMap(keysOf),
     usesAnyKey: commands.some(usesAnyKey),
     tables: [],
-    isKeyCall: !commands.every((words) => nameOf(words).startsWith(QUEUE_PREFIX)),
+    isKeyCall: !usesOnlyQueues,
+    usesOnlyQueues,
   }
 }
 
 function nameOf(words: Words): string {
   return words[0]?.toLowerCase() ?? ''
+}
+
+function isQueueCommand(words: Words): boolean {
+  return nameOf(words).startsWith(QUEUE_PREFIX)
 }
 
 function keysOf(words: Words): Words {

@@ -27,6 +27,7 @@ class Blocked {
   readonly tables = new Set<number>()
   usesAnyKey = false
   usesAnyTable = false
+  hasKeyCall = false
 }
 
 export class SlowFrames<Call> {
@@ -85,10 +86,12 @@ export class SlowFrames<Call> {
     this.#options.release(this.isEmpty ? calls : calls.filter((call) => !this.keeps(call)))
   }
 
-  #isBlocked({ keys, usesAnyKey, tables }: Footprint): boolean {
+  #isBlocked({ keys, usesAnyKey, usesOnlyQueues, tables }: Footprint): boolean {
     const blocked = this.#blocked
     if (usesAnyKey && blocked.keys.size > 0) return true
     if ((usesAnyKey || keys.length > 0) && blocked.usesAnyKey) return true
+    // Only a queue call passes a call on `db.keys`. Otherwise `get(data)` could follow a later `delete(lock)`.
+    if ((usesAnyKey || keys.length > 0) && blocked.hasKeyCall && !usesOnlyQueues) return true
     if (keys.some((key) => blocked.keys.has(key))) return true
     return tables.some((name) => {
       const links = this.#linksOf(name)
@@ -100,8 +103,8 @@ export class SlowFrames<Call> {
   #block(footprint: Footprint | null): void {
     if (footprint === null) return
     const blocked = this.#blocked
-    // No call with keys passes a call on `db.keys`, or `get(data)` could follow a later `delete(lock)`.
-    blocked.usesAnyKey ||= footprint.usesAnyKey || footprint.isKeyCall
+    blocked.usesAnyKey ||= footprint.usesAnyKey
+    blocked.hasKeyCall ||= footprint.isKeyCall
     for (const key of footprint.keys) blocked.keys.add(key)
     for (const name of footprint.tables) {
       const links = this.#linksOf(name)
