@@ -1,6 +1,7 @@
 /**
- * Random transactions increment counters that they read by any route, while other requests read through the same loader. The
- * loader runs each batch in the async context of its first caller, as a DataLoader does, and keeps the values in a shared cache.
+ * Random transactions increment counters that they read by any route, and also make unrelated reads. Other requests read
+ * through the same loader. It runs each batch in the async context of its first caller, as a DataLoader does, and keeps the
+ * values in a shared cache.
  */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -55,23 +56,36 @@ async function createCounters({ connect, wait }: ConnectScenario, random: SimRan
     {
       reads: keyReads,
       through: async (tx: Transaction, id: number) => Number(await tx.keys.get(`k${id}`)),
-      write: (tx: Transaction, id: number, n: number): Promise<unknown> => tx.keys.set(`k${id}`, n),
+      write: (tx: Transaction, id: number, n: number): Promise<unknown> =>
+        random.chance(0.5) ? tx.keys.set(`k${id}`, n) : Promise.resolve(tx.command('SET', `k${id}`, n)),
     },
   ].map((kind) => ({
     ...kind,
     ...createLoader((id) => random.pick(kind.reads)(id), wait),
     committed: IDS.map(() => 0),
   }))
-  return { handles: [db, second], kinds }
+  // None of these returns the counter `id`.
+  const unrelatedReads: ((tx: Transaction, id: number) => Promise<unknown>)[] = [
+    async () => null,
+    (tx, id) => tx.table(rows).get([id + 1]),
+    (tx, id) => tx.table(rows).first({ where: { id: { ne: id } } }),
+    (tx) => tx.table(rows).query({ where: { id: 0 } }),
+    (tx) => tx.table(rows).count(),
+    (tx) => tx.table(rows).aggregate({ max: 'id' }),
+    (tx) => tx.keys.get('unrelated'),
+    (_, id) => db.transaction((nested) => nested.table(rows).first({ where: { id: id + 1 } })),
+  ]
+  return { handles: [db, second], kinds, unrelatedReads }
 }
 
 async function check(seed: number, scenario: ConnectScenario): Promise<void> {
   const [random, { wait }] = [createSimRandom(seed), scenario]
   const pick = <Item>(items: readonly Item[]): Item => random.pick(items)
-  const { handles, kinds } = await createCounters(scenario, random)
+  const { handles, kinds, unrelatedReads } = await createCounters(scenario, random)
   const transact = async (): Promise<void> => {
     const [kind, id, aborts] = [pick(kinds), pick(IDS), random.chance(0.15)]
     const route = pick(['tx', 'plain', 'plain', 'loader', 'cache'])
+    const readUnrelated = pick(unrelatedReads)
     let filled: number | undefined
     const callback = async (tx: Transaction): Promise<void> => {
       // Other requests join this batch, and so read in the callback's context, possibly after the attempt has ended. A hit
@@ -80,6 +94,7 @@ async function check(seed: number, scenario: ConnectScenario): Promise<void> {
       if (route === 'loader' || (route === 'cache' && filled === undefined))
         filled = await kind.load(id, kind.open(2))
       const n = filled ?? (await (route === 'tx' ? kind.through(tx, id) : pick(kind.reads)(id)))
+      await readUnrelated(tx, id)
       await kind.write(tx, id, aborts ? UNCOMMITTED : n + 1)
       await wait(pick([0, 3, 10]))
       if (aborts) throw new Error('aborted')

@@ -2,91 +2,106 @@
  * If an attempt fills a cache with a read outside `tx`, the next attempt may take the value from there. It then makes no read
  * that its commit could check, and would overwrite the write that caused the conflict.
  *
- * So a row or key that an earlier attempt has read outside `tx`, and that the last one overwrites without reading it, must
- * still be unchanged. Otherwise the transaction fails, because further attempts would find the same cached value. Any other
- * earlier read is ignored: it may have been that of another request.
+ * So a row or key that an earlier attempt has read outside `tx`, and that the last one overwrites without reading it first
+ * (blind-writes.ts), must still be unchanged. Otherwise the transaction fails, because further attempts would find the same
+ * cached value. Any other earlier read is ignored: it may have been that of another request.
  */
 import { isDeepStrictEqual } from 'node:util'
-import type { Id, Row } from '../../api/api.ts'
+import type { Row } from '../../api/api.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
-import { idInKey } from '../../api/operations/row-keys.ts'
-import type { Statements } from '../../api/operations/transaction-statements.ts'
-import { bytesToUtf8 } from '../../base/bytes.ts'
+import type { Check } from '../../api/operations/key-changes.ts'
+import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import type { Transport } from '../transport.ts'
+import { idOf, type RowLog, rowsReadBy } from './blind-writes.ts'
 import type { CheckedRead, Checks, OutsideReads, TableRead } from './outside-reads.ts'
 import { type ReadPreviews, rowsOfRead } from './preview-reads.ts'
-import { rowName, type Touched } from './touched-rows.ts'
 
 export type AttemptReads = {
   readonly reads: OutsideReads
   /** The reads of the transaction's earlier attempts. */
   readonly earlier: readonly OutsideReads[]
-  readonly touched: Touched
+  /** Null if `earlier` is empty. */
+  readonly rowLog: RowLog | null
+  readonly writesKeyBlindly: (key: ByteString) => Promise<boolean>
 }
 
-/** Returns the checks that keep those rows and keys unchanged until the commit, or throws if one has changed. */
+/**
+ * Returns the checks that keep those rows and keys unchanged until the commit, or throws if one has changed. `tenant` is null
+ * unless the attempt uses sharded tables.
+ */
 export async function checksOfCachedReads(
   attempt: AttemptReads,
   caller: Pick<Transport, 'call'>,
   previews: ReadPreviews,
-  statements: Statements,
+  tenant: string | null,
 ): Promise<Checks> {
-  const { reads, earlier, touched } = attempt
+  const { reads, earlier } = attempt
   const latest = new Map(earlier.flatMap(({ keyChecks }) => keyChecks))
   for (const [key] of reads.keyChecks) latest.delete(key)
-  const keys = [...latest].filter(
-    ([key]) => touched.written.has(`key ${key}`) && !touched.read.has(`key ${key}`),
-  )
-  for (const [key, revision] of keys)
+  const keys: Check[] = []
+  for (const [key, revision] of latest) {
+    if (!(await attempt.writesKeyBlindly(key))) continue
     if ((await caller.call('revision', key, true)) !== revision)
       throw cachedValueError(`the key '${bytesToUtf8(key)}'`)
-  return { keys, reads: await checksOfRows(attempt, previews, statements) }
+    keys.push([key, revision])
+  }
+  return { keys, reads: await checksOfRows(attempt, previews, tenant) }
 }
 
 async function checksOfRows(
-  { reads, earlier, touched }: AttemptReads,
+  { reads, earlier, rowLog }: AttemptReads,
   previews: ReadPreviews,
-  statements: Statements,
+  tenant: string | null,
 ): Promise<CheckedRead[]> {
+  if (rowLog?.hasOverwrites !== true) return []
   const latest = new Map(earlier.flatMap(({ tableReads }) => tableReads.map((read) => [read.text, read])))
   for (const { text } of reads.tableReads) latest.delete(text)
-  const written = new Set(statements.flatMap(([[method, table]]) => (method === 'Query' ? [] : table)))
-  const checks: Promise<CheckedRead[]>[] = []
-  for (const [table, ofTable] of Map.groupBy(latest.values(), (read) => read.table)) {
-    const readIds = written.has(table) ? idsReadIn(table, reads, statements) : null
-    if (readIds === null) continue
+  const checkTable = async ([table, ofTable]: [string, TableRead[]]): Promise<CheckedRead[]> => {
+    const collection = await previews.collectionOf(table)
+    if (collection === null) return []
+    const { key, shardBy } = await previews.keysOf(table)
+    const isOfTenant = (row: Row): boolean => shardBy === undefined || idOf(row, shardBy) === tenant
+    const byId = (rows: readonly Row[]): Map<string, Row> =>
+      new Map(rows.filter(isOfTenant).map((row) => [idOf(row, key), row]))
+    const blind = rowLog.blindIds(collection, key)
+    if (blind.size === 0) return []
+    for (const row of await rowsReadOutside(collection, reads, previews, isOfTenant, tenant))
+      blind.delete(idOf(row, key))
     const check = async (read: TableRead): Promise<CheckedRead[]> => {
       const now = await previews.preview(read)
-      if (now === null) return []
-      const [before, after] = [rowsById(rowsOfRead(read)), rowsById(now.rows)]
-      const overwritten = [...before.keys(), ...after.keys()].filter(
-        (id) => !readIds.has(id) && touched.written.has(rowName(now.collection, id, now.tenant ?? undefined)),
-      )
+      if (now === null || now.tenant !== tenant) return []
+      const [before, after] = [byId(rowsOfRead(read)), byId(now.rows)]
+      const overwritten = [...before.keys(), ...after.keys()].filter((id) => blind.has(id))
       const changed = overwritten.find((id) => !isDeepStrictEqual(before.get(id), after.get(id)))
       if (changed !== undefined) throw cachedValueError(`the row ${changed} of '${table}'`)
       return overwritten.length > 0 ? [now] : []
     }
-    checks.push(...ofTable.map(check))
+    return (await Promise.all(ofTable.map(check))).flat()
   }
-  return (await Promise.all(checks)).flat()
+  const tables = Map.groupBy(latest.values(), ({ table }) => table)
+  return (await Promise.all(Array.from(tables, checkTable))).flat()
 }
 
-/** The rows of a table that the attempt has read. Null if it may have read any, because `tx` does not keep the rows of a query. */
-function idsReadIn(table: string, reads: OutsideReads, statements: Statements): Set<string> | null {
-  const ids = new Set(
-    rowsById(reads.tableReads.filter((read) => read.table === table).flatMap(rowsOfRead)).keys(),
+/** The rows or keys of a table that this attempt has read outside `tx`, under any name of the table. */
+async function rowsReadOutside(
+  collection: number,
+  { tableReads, nestedReads }: OutsideReads,
+  previews: ReadPreviews,
+  isOfTenant: (row: Row) => boolean,
+  tenant: string | null,
+): Promise<unknown[]> {
+  const direct = tableReads.map(async (read) =>
+    (await previews.collectionOf(read.table)) === collection ? rowsOfRead(read).filter(isOfTenant) : [],
   )
-  for (const [statement] of [...statements, ...reads.nestedReads.map(({ checked }) => checked)]) {
-    if (statement[0] !== 'Query' || statement[1] !== table) continue
-    const [, , operation, [keys]] = statement
-    if (operation !== 'get') return null
-    for (const key of keys as unknown[]) ids.add(String(idInKey(key) as Id))
-  }
-  return ids
-}
-
-function rowsById(rows: readonly Row[]): Map<string, Row> {
-  return new Map(rows.map((row) => [String(row['id'] as Id), row]))
+  // A nested transaction keeps only the digest of a result. The commit checks it, so the current rows are those that it has read.
+  const nested = nestedReads
+    .filter((read) => read.tenant === tenant)
+    .map(async ({ checked: [statement] }) =>
+      (await previews.collectionOf(statement[1])) === collection
+        ? rowsReadBy(statement, await previews.currentRows(statement))
+        : [],
+    )
+  return (await Promise.all([...direct, ...nested])).flat()
 }
 
 function cachedValueError(what: string): HoldfastError {

@@ -59,7 +59,7 @@ async function checksOf(attempt: OutsideCommit, own: Commit): Promise<Checks> {
   const reads = [...nestedReads, ...previewed.filter((one) => one !== null).map(withOutcome)]
   const scope = ownScope !== undefined ? ownScope : keyChecks.length > 0 ? null : reads[0]?.tenant
   const cached =
-    own[3].isAborted === true ? null : await checksOfCachedReads(attempt, caller, previews, own[2])
+    own[3].isAborted === true ? null : await checksOfCachedReads(attempt, caller, previews, ownScope ?? null)
   return {
     keys: scope === null ? [...keyChecks, ...(cached?.keys ?? [])] : [],
     reads: [...reads, ...(cached?.reads ?? [])].filter(({ tenant }) => tenant === scope),

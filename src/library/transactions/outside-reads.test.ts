@@ -16,7 +16,8 @@ test('reads beyond the limit succeed, but their transaction does not commit', as
     signal: undefined,
     reads,
     earlier: [],
-    touched: { read: new Set<string>(), written: new Set<string>() },
+    rowLog: null,
+    writesKeyBlindly: async () => false,
   }
   await assert.rejects(commitWithOutsideReads(attempt, [[], [], [], {}]), /split it.*db\.outside/)
 })

@@ -21,7 +21,6 @@ import type { CheckedRead, TableRead } from './outside-reads.ts'
 export type Scope = string | null | undefined
 
 export type PreviewedRead = CheckedRead & {
-  readonly collection: number
   /** Whether the read would still have the same result. */
   readonly isCurrent: boolean
   /** The rows that the statement returns now. */
@@ -39,10 +38,13 @@ type Cover = {
 type TableKeys = { readonly key: string; readonly shardBy: string | undefined }
 type Group = { readonly group: Row; readonly count: number }
 
+const UNREADABLE_CODES: readonly string[] = ['collectionNotFound', 'collectionNotLoaded', 'permissionDenied']
+
 export class ReadPreviews {
   readonly #caller: Caller
   readonly #scope: Scope
   readonly #tableKeys = new Map<string, Promise<TableKeys>>()
+  readonly #collections = new Map<string, Promise<number | null>>()
 
   constructor(caller: Caller, scope: Scope) {
     this.#caller = caller
@@ -71,7 +73,7 @@ export class ReadPreviews {
     }
     // An aggregate cannot group by the items of an array, so the check reads that field of all matching rows.
     const [field, { limit: _limit, ...matching }] = read.args as [string, Row]
-    const { key } = await this.#keysOf(read.table)
+    const { key } = await this.keysOf(read.table)
     const query = { ...restricted(matching, { [key]: { notIn: [] } }), fields: field.split('[', 1) }
     const cover = { operation: 'query', args: [query], matches: () => this.#hasSameResult(read) } as const
     return this.#send(read, cover).catch((error: unknown) => {
@@ -110,7 +112,7 @@ export class ReadPreviews {
     const [options, cursor] = read.args as [Row, Cursor | null]
     const limit = rowsOfRead(read).length + ((read.result as Page).next === null ? 1 : 0)
     if (cursor === null) return { ...options, limit }
-    const { key, shardBy = key } = await this.#keysOf(read.table)
+    const { key, shardBy = key } = await this.keysOf(read.table)
     const after = { [shardBy === key ? key : COMPOSITE_KEY_NAME]: { gt: cursor.after } }
     return { ...restricted(options, after), limit }
   }
@@ -129,7 +131,7 @@ export class ReadPreviews {
   async #previewRows(read: TableRead): Promise<PreviewedRead | null> {
     const all = rowsOfRead(read)
     if (all[0] === undefined) return null
-    const { key, shardBy } = await this.#keysOf(read.table)
+    const { key, shardBy } = await this.keysOf(read.table)
     const tenantOf = (row: Row): Scope => (shardBy === undefined ? null : String(row[shardBy] as Id))
     const tenant = this.#scope === undefined ? tenantOf(all[0]) : this.#scope
     const seen = all.filter((row) => tenantOf(row) === tenant && row[key] !== undefined)
@@ -149,7 +151,7 @@ export class ReadPreviews {
   async #send({ table }: TableRead, { operation, args, matches }: Cover): Promise<PreviewedRead | null> {
     const statement: Read = ['Query', table, operation, args]
     const preview = await this.#caller.call('preview', statement, [], [])
-    const { collection, observed, result, error, shardValues } = preview
+    const { observed, result, error, shardValues } = preview
     if (error !== undefined) throw new HoldfastError(error)
     // A preview accepts several tenants of one bucket, but a commit does not.
     if (new Set(shardValues).size > 1)
@@ -157,7 +159,7 @@ export class ReadPreviews {
     const tenant = shardValues === undefined || shardValues === null ? null : shardValues[0]
     if (tenant === undefined) return null
     const isCurrent = await matches(result)
-    return { checked: [statement, observed], tenant, collection, isCurrent, rows: rowsOf(operation, result) }
+    return { checked: [statement, observed], tenant, isCurrent, rows: rowsOf(operation, result) }
   }
 
   async #hasSameResult({ operation, table, args, result }: TableRead): Promise<boolean> {
@@ -167,7 +169,28 @@ export class ReadPreviews {
     )
   }
 
-  #keysOf(table: string): Promise<TableKeys> {
+  /** The ID of the table that a name or alias refers to. Null if the transaction's user cannot read it, or if it was dropped. */
+  collectionOf(table: string): Promise<number | null> {
+    const read = async (): Promise<number | null> => {
+      try {
+        return (await this.#caller.call('preview', ['Query', table, 'get', [[], {}]], [], [])).collection
+      } catch (error) {
+        if (UNREADABLE_CODES.some((code) => hasCode(error, code))) return null
+        throw error
+      }
+    }
+    const collection = this.#collections.get(table) ?? read()
+    this.#collections.set(table, collection)
+    return collection
+  }
+
+  /** The rows that a read of a transaction returns now. */
+  async currentRows(statement: Statement): Promise<readonly Row[]> {
+    const { result, error } = await this.#caller.call('preview', statement, [], [])
+    return error === undefined ? rowsOf(statement[2] as string, result) : []
+  }
+
+  keysOf(table: string): Promise<TableKeys> {
     const read = async (): Promise<TableKeys> => {
       const history = await historyOf(this.#caller, table)
       return { key: history?.key ?? 'id', shardBy: history?.shardBy }

@@ -18,7 +18,7 @@ export type RowAccess = {
 
 export const ALL_FIELDS = '*'
 
-export function rowName(collection: number, id: Id, shardValue: string | undefined): string {
+function rowName(collection: number, id: Id, shardValue: string | undefined): string {
   return `${collection} ${id}${shardValue === undefined ? '' : ` ${shardValue}`}`
 }
 

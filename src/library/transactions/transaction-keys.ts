@@ -13,6 +13,7 @@ import type { AtomicBuilder } from '../atomic.ts'
 import { copyOf } from '../copy-values.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { checkWrittenKey, createKeys, encodeArgument, encodeCommand, parseValue } from '../keys.ts'
+import { keysOverwrittenBy } from './blind-writes.ts'
 import type { Touched } from './touched-rows.ts'
 
 /**
@@ -32,6 +33,8 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
   readonly #touched: Touched
   readonly #own = new Map<ByteString, OwnKey>()
   readonly #revisions = new Map<ByteString, number | null>()
+  /** The keys whose first read followed a write of the attempt. */
+  #readAfterWrite: Set<ByteString> | undefined
   /** For each argument of a `tx.command()`, the commands that may have changed a key of that name. */
   readonly #mentions = new Map<ByteString, ByteString[][]>()
   readonly #commandKeys = new Map<ByteString[], ReadonlySet<ByteString>>()
@@ -130,6 +133,15 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
     if (this.#touched.read.has(`key ${words[1]}`)) this.#touched.written.add(`key ${words[1]}`)
   }
 
+  /** Whether the attempt overwrites the key without reading it first (blind-writes.ts). */
+  async writesBlindly(name: ByteString): Promise<boolean> {
+    if (this.#revisions.has(name)) return this.#readAfterWrite?.has(name) === true
+    if (this.#own.has(name)) return true
+    for (const command of this.#mentions.get(name) ?? [])
+      if (keysOverwrittenBy(command, await this.#keysOf(command)).includes(name)) return true
+    return false
+  }
+
   #write(key: Argument, own: OwnKey): void {
     const name = encodeArgument(key)
     if (own.fields === undefined) this.#mentions.delete(name)
@@ -164,6 +176,7 @@ export class KeyChanges implements Omit<TransactionKeys, 'setJson'> {
       if (this.#revisions.has(name)) return
       const revision = await this.#keys.revision(key)
       this.#revisions.set(name, revision)
+      if (this.#own.has(name)) (this.#readAfterWrite ??= new Set()).add(name)
       this.#commit.check(key, revision)
       this.#touched.read.add(`key ${name}`)
     }
