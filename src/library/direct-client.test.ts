@@ -32,7 +32,8 @@ async function setUp() {
   const answer = () => Array.from(server.take() ?? assert.fail('no batch is pending'))
   client.prepare('t')
   await nextTurn()
-  const send = (...values: unknown[]) => client.send(values.map((value) => ['get', 't', value])) ?? assert.fail()
+  const send = (...values: unknown[]) =>
+    client.send(values.map((value) => ['get', 't', value])) ?? assert.fail()
   return { channel, client, server, nodeBatches, send, answer }
 }
 
@@ -63,5 +64,8 @@ test('a table is unchanged however many changes other tables have had', async ()
     return result
   }
   // The moment has the serial number 0. More than 2^31 before it, a number compares as later.
-  assert.deepEqual([await readAsOfNow(-2), await readAsOfNow(2 ** 30), await readAsOfNow(2)], ['rows', 'rows', null])
+  assert.deepEqual(
+    [await readAsOfNow(-2), await readAsOfNow(2 ** 30), await readAsOfNow(2)],
+    ['rows', 'rows', null],
+  )
 })

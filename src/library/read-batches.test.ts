@@ -76,7 +76,10 @@ test('after the node has refused a batch, the next such reads are sent alone at 
   await counts
   void countTwice()
   await nextTurn()
-  assert.deepEqual(sent.map(({ operation }) => operation), ['count', 'count'])
+  assert.deepEqual(
+    sent.map(({ operation }) => operation),
+    ['count', 'count'],
+  )
 })
 
 test('direct reads leave in small batches before their tick ends, and others in full ones', () => {

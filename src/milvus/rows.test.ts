@@ -149,8 +149,12 @@ test('rows of all types survive a round trip over the wire', () => {
       const bytes = queryResults.serialize({ fields_data: encodeRows(rows, output) })
       const { fields_data } = queryResults.deserialize(bytes) as { fields_data: FieldDataMessage[] }
       const decoded = decodeRows(schema, { fields_data, num_rows: rows.count }, RULES)
-      for (const { id, type } of FIELDS)
-        assert.deepEqual(valuesOf(decoded.columns.get(id)!), valuesOf(rows.columns.get(id)!), `type ${type}`)
+      for (const { id, type, isNullable } of FIELDS) {
+        // A nullable JSON field has one kind of null.
+        const nullText = type === DataType.json && isNullable ? Buffer.from('null').toString('hex') : null
+        const expected = valuesOf(rows.columns.get(id)!).map((value) => (value === nullText ? null : value))
+        assert.deepEqual(valuesOf(decoded.columns.get(id)!), expected, `type ${type}`)
+      }
       assert.deepEqual(rowsFromMessages(fields_data), objectsFromRows(rows, output))
     }),
     { numRuns: 50 },

@@ -48,7 +48,10 @@ const FIELDS = [
   makeDynamicField(200),
 ]
 const FULL = Object.fromEntries(COLUMNS.map(([, value], at) => [`f${at}`, value]))
-const NULLS = Object.fromEntries(COLUMNS.map((_, at) => [`f${at}`, null]))
+/** An update refuses a null that a default would replace. */
+const NULLS = Object.fromEntries(
+  COLUMNS.flatMap(([, , more], at) => (more?.defaultValue === undefined ? [[`f${at}`, null]] : [])),
+)
 const FILTER = {
   filter: " f4 in {longs} and f10 > {at} and f10 > ISO '2026-01-01T00:00:00' ",
   values: {
