@@ -5,13 +5,9 @@ export const HOLDFAST_VERSION = '0.13.0'
 export const REDIS_VERSION = '7.2.11'
 
 /**
- * The version of the calls that `connect()` and the CLI send (docs/internals/formats/library-calls.md). They use only nodes that
- * serve this version.
+ * The version of the calls that `connect()` and the CLI send (docs/internals/formats/library-calls.md). They use only nodes of the
+ * same version. Raise it also when the meaning of a call changes, because a running application relies on the old meaning.
  */
 export const CALL_VERSION = '3'
 /** The first release with that version. */
 export const CALL_RELEASE = '0.13'
-/** The current version only adds to this one, so a node serves it too. An application then keeps running while its nodes are upgraded. */
-export const OLDEST_CALL_VERSION = '2'
-/** The first release with that version. */
-export const OLDEST_CALL_RELEASE = '0.12'

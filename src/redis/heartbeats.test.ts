@@ -5,6 +5,7 @@ import { encodeRequest } from '../../test/compatibility/differential/resp-reques
 import { connectStubbed, createStubServer } from '../../test/compatibility/differential/stub-connection.ts'
 import { storageError } from '../base/errors/errors.ts'
 import { type MemoryLeases, UNLIMITED_LEASES } from '../base/memory-lease.ts'
+import { CALL_VERSION } from '../base/version.ts'
 import { OK } from '../state/keys/reply.ts'
 import { HEARTBEAT } from './heartbeats.ts'
 import { REDIS_COMMANDS } from './redis-commands.ts'
@@ -39,7 +40,7 @@ for (const [kind, workingMemory, reply] of [
       for (const run of due) run()
       return client.take()
     }
-    await outputOfInterval(encodeRequest(['holdfast.call', '2', '0', 'ping', '', '', '250']))
+    await outputOfInterval(encodeRequest(['holdfast.call', CALL_VERSION, '0', 'ping', '', '', '250']))
     const request = encodeRequest(['set', 'key', 'v'.repeat(4 * CHUNK_BYTES)])
     for (let at = 0; at < 4 * CHUNK_BYTES; at += CHUNK_BYTES)
       assert.equal(await outputOfInterval(request.slice(at, at + CHUNK_BYTES)), HEARTBEAT)

@@ -1,5 +1,5 @@
 /**
- * A node refuses a version of HOLDFAST.CALL that it does not know without naming its release. This module asks for the
+ * A node serves only one version of HOLDFAST.CALL, and refuses any other without naming its release. This module asks for the
  * release, so that the error of `connect()` or the CLI names both (docs/internals/formats/library-calls.md).
  */
 import { HoldfastError } from '../../api/holdfast-error.ts'
@@ -31,7 +31,7 @@ export async function explainOtherRelease(
   const error = new HoldfastError({
     code: 'clusterVersionTooLow',
     message: `this library is release ${HOLDFAST_VERSION} and requires a node of release ${CALL_RELEASE}, but ${nodeName} runs ${runs}`,
-    hint: 'Upgrade the nodes before the application. Stop all processes that share a data directory before you upgrade them (docs/operations/upgrades.md).',
+    hint: 'Upgrade some nodes, then the application, and then the other nodes. Stop all processes that share a data directory before you upgrade them (docs/operations/upgrades.md).',
   })
   return /^nodes:1\r?$/m.test(info) ? error : new OtherReleaseError(error.message, { cause: error })
 }

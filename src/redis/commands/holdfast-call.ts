@@ -1,12 +1,14 @@
 /** HOLDFAST.CALL carries the operations of the library's `connect()` (docs/internals/formats/library-calls.md). */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
-import { CALL_VERSION, OLDEST_CALL_VERSION } from '../../base/version.ts'
+import { CALL_VERSION } from '../../base/version.ts'
 import type { DedupTag } from '../../state/keys/command.ts'
 import { type ErrorReply, error } from '../../state/keys/reply.ts'
 import { describeCommand, type RedisCommandSpec } from '../redis-command-spec.ts'
 import { parseTag } from './holdfast-once.ts'
 
 const HEADER_WORDS = 6
+/** The versions of earlier releases. Their libraries get an error that makes them try another node. */
+const EARLIER_VERSIONS: readonly string[] = ['1', '2']
 
 export const HOLDFAST_CALL: RedisCommandSpec = {
   info: describeCommand({
@@ -34,9 +36,7 @@ export type ParsedCall = {
   readonly chunks: readonly ByteString[]
 }
 
-const BAD_VERSION = error(
-  `ERR this node supports only version ${OLDEST_CALL_VERSION} or ${CALL_VERSION} of HOLDFAST.CALL`,
-)
+const BAD_VERSION = error(`ERR this node supports only version ${CALL_VERSION} of HOLDFAST.CALL`)
 const BAD_ID = error('ERR the call ID must be a non-negative integer')
 const BAD_REQUEST_ID = error('ERR the request ID must be empty, or have four parts')
 
@@ -49,8 +49,8 @@ export function parseDurationMs(text: ByteString | undefined): number {
 
 /** HOLDFAST.CALL version id operation database request-id [chunk ...] */
 export function parseCall(words: readonly ByteString[]): ParsedCall | ErrorReply {
-  const [, version, id = '', operation = '', database = '', tag = ''] = words
-  if (version !== CALL_VERSION && version !== OLDEST_CALL_VERSION && version !== '1') return BAD_VERSION
+  const [, version = '', id = '', operation = '', database = '', tag = ''] = words
+  if (version !== CALL_VERSION && !EARLIER_VERSIONS.includes(version)) return BAD_VERSION
   if (!/^(0|[1-9]\d{0,14})$/.test(id)) return BAD_ID
   const parts = tag === '' ? null : tag.split(' ', 5)
   if (parts !== null && parts.length !== 4) return BAD_REQUEST_ID
@@ -58,10 +58,10 @@ export function parseCall(words: readonly ByteString[]): ParsedCall | ErrorReply
   if (requestId !== null && 'kind' in requestId) return requestId
   const chunks = words.slice(HEADER_WORDS)
   // `holdfast/client` sends these two messages with version 1, so that it works with the nodes of every release.
-  const isOutdated = version === '1' && operation !== 'report' && (operation !== 'ping' || id === '0')
+  const isHealthCheck = version === '1' && (operation === 'report' || (operation === 'ping' && id !== '0'))
   return {
     kind: 'call',
-    isOutdated,
+    isOutdated: version !== CALL_VERSION && !isHealthCheck,
     id: Number(id),
     operation,
     database: bytesToUtf8(database),

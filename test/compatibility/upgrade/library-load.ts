@@ -1,13 +1,9 @@
 /**
- * The applications of both releases during an upgrade or a rollback, each with a handle that lists all nodes. No call may fail,
- * and each must apply exactly once.
- *
- * An application runs while some node serves its library. A node serves that of its own release, and a current node also that
- * of 0.12.
+ * The applications of both releases during an upgrade or a rollback. Each runs while some node has its release, with a handle
+ * that lists all nodes. No call may fail, and each must apply exactly once.
  */
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { OLDEST_CALL_RELEASE } from '../../../src/base/version.ts'
 import * as current from '../../../src/index.ts'
 import { importFromRelease, type PreviousRelease } from '../../../tools/previous-release.ts'
 import { type Release, type UpgradeNode, until } from './upgrade-cluster.ts'
@@ -28,8 +24,6 @@ export class LibraryLoads {
   longestRoundMs = 0
   readonly #url: string
   readonly #previous: PreviousRelease
-  /** Whether the current nodes serve the previous library. */
-  readonly #isPreviousServed: boolean
   readonly #releases = new Map<UpgradeNode, Release>()
   readonly #running = new Map<Release, { readonly done: Promise<void>; readonly state: LoadState }>()
   #started = 0
@@ -40,8 +34,6 @@ export class LibraryLoads {
   constructor(nodes: readonly UpgradeNode[], credentials = '') {
     this.#url = urlOf(nodes, credentials)
     this.#previous = nodes[0]?.previous ?? assert.fail('there is no node')
-    this.#isPreviousServed =
-      this.#previous.name.localeCompare(OLDEST_CALL_RELEASE, 'en', { numeric: true }) >= 0
     for (const node of nodes) this.#releases.set(node, 'previous')
     this.#start('previous')
   }
@@ -49,7 +41,8 @@ export class LibraryLoads {
   /** Runs `restart`, which moves the node to `release`. An application stops before its last node, and starts after its first. */
   async move(node: UpgradeNode, release: Release, restart: () => Promise<void>): Promise<void> {
     this.#releases.set(node, release)
-    for (const other of this.#running.keys()) if (!this.#isServed(other)) await this.#stop(other)
+    for (const other of this.#running.keys())
+      if (![...this.#releases.values()].includes(other)) await this.#stop(other)
     await restart()
     if (!this.#running.has(release)) this.#start(release)
   }
@@ -72,15 +65,11 @@ export class LibraryLoads {
 
   /** Checks that the applications have lost none of each other's increments. They must have stopped. */
   async verify(url: string = this.#url): Promise<void> {
-    const { connect } = await this.#libraryOf(this.#isServed('current') ? 'current' : 'previous')
+    const { connect } = await this.#libraryOf(
+      [...this.#releases.values()].includes('current') ? 'current' : 'previous',
+    )
     await using db = await connect(url)
     assert.deepEqual(await db.tables.get('totals', TOTALS).get([1]), [{ id: 1, n: this.#total }])
-  }
-
-  #isServed(library: Release): boolean {
-    return (
-      (library === 'previous' && this.#isPreviousServed) || [...this.#releases.values()].includes(library)
-    )
   }
 
   async #libraryOf(release: Release): Promise<Library> {

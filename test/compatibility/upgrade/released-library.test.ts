@@ -1,7 +1,4 @@
-/**
- * A node serves the library and the CLI of its own release and of the latest one before it. Any other gets an error that names
- * both releases.
- */
+/** A node serves only the library and the CLI of its own release. Any other gets an error that names both releases. */
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { HOLDFAST_VERSION } from '../../../src/base/version.ts'
@@ -20,16 +17,16 @@ import { urlOf } from './library-load.ts'
 import { createNodes, type UpgradeNode } from './upgrade-cluster.ts'
 
 const TOO_OLD = new RegExp(
-  `runs release ${HOLDFAST_VERSION}, and the library or CLI is older than release 0.12`,
+  `runs release ${HOLDFAST_VERSION}, and the library or CLI is older than release 0.13`,
 )
 
-for (const earlier of [RELEASE_0_5, RELEASE_0_8, RELEASE_0_11])
+for (const earlier of [RELEASE_0_5, RELEASE_0_8, RELEASE_0_11, LATEST_RELEASE])
   test(`from ${earlier.name}: a node of the current release refuses that release's connect() and CLI, and locks out its open()`, async (t) => {
     const library = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
     const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
     await node.start('current')
     await assert.rejects(library.connect(urlOf([node])), { message: TOO_OLD })
-    if (earlier !== RELEASE_0_11) return
+    if (earlier !== RELEASE_0_11 && earlier !== LATEST_RELEASE) return
     await assert.rejects(library.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
     const words = ['tables', 'list', '--data-dir', node.directory]
     assert.match((await runHoldfast(t, words, { main: entryPointOf(earlier) })).err, TOO_OLD)
@@ -46,35 +43,20 @@ for (const earlier of [RELEASE_0_5, RELEASE_0_10, RELEASE_0_11, LATEST_RELEASE])
     assert.match(await node.cli('tables', 'list'), message)
   })
 
-test('in a cluster with release 0.11.0, each library tries a node of the other release until its deadline', async (t) => {
-  const library = (await importFromRelease(RELEASE_0_11, 'src/index.ts')) as typeof current
-  const [older, newer] = (await createNodes(t, RELEASE_0_11, 2)) as [UpgradeNode, UpgradeNode]
-  await older.start('previous')
-  await newer.start('current', `--join=127.0.0.1:${older.ports.peer}`)
-  // The address could also lead to a node of the library's own release.
-  const options = { deadlineMs: 3_000 }
-  await assert.rejects(current.connect(urlOf([older]), options), {
-    message: new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${RELEASE_0_11.name}`),
+for (const earlier of [RELEASE_0_11, LATEST_RELEASE])
+  test(`from ${earlier.name}: in a cluster, each library skips a node of the other release, or tries it until its deadline`, async (t) => {
+    const library = (await importFromRelease(earlier, 'src/index.ts')) as typeof current
+    const [older, newer] = (await createNodes(t, earlier, 2)) as [UpgradeNode, UpgradeNode]
+    await older.start('previous')
+    await newer.start('current', `--join=127.0.0.1:${older.ports.peer}`)
+    // The address could also lead to a node of the library's own release.
+    const options = { deadlineMs: 3_000 }
+    await assert.rejects(current.connect(urlOf([older]), options), {
+      message: new RegExp(`is release ${HOLDFAST_VERSION} .* runs release ${earlier.name}`),
+    })
+    await assert.rejects(library.connect(urlOf([newer]), options), { message: TOO_OLD })
+    // Each URL lists the node of the other release first.
+    await using released = await library.connect(urlOf([newer, older]))
+    await using db = await current.connect(urlOf([older, newer]))
+    assert.deepEqual([await released.keys.increment('n'), await db.keys.increment('n')], [1, 2])
   })
-  await assert.rejects(library.connect(urlOf([newer]), options), { message: TOO_OLD })
-})
-
-test(`from ${LATEST_RELEASE.name}: a node of the current release serves that release's connect() and CLI, and locks out its open()`, async (t) => {
-  const library = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof current
-  const [node] = (await createNodes(t, LATEST_RELEASE, 1)) as [UpgradeNode]
-  await node.start('current')
-  await using db = await library.connect(urlOf([node]))
-  const notes = await db.tables.create('notes', { schema: { n: 'integer' } })
-  // A node may pack a result of this many rows.
-  const rows = Array.from({ length: 20 }, (_, id) => ({ id, n: id }))
-  await notes.insert(rows)
-  assert.deepEqual(await Promise.all([notes.query({ limit: 99 }), notes.getBy({ n: 2 }), notes.count()]), [
-    rows,
-    rows[2],
-    rows.length,
-  ])
-  assert.deepEqual((await notes.page({ limit: 99 })).rows, rows)
-  await assert.rejects(library.open({ dataDir: node.directory }), { code: 'dataDirectoryInUse' })
-  const words = ['tables', 'list', '--data-dir', node.directory]
-  assert.match((await runHoldfast(t, words, { main: entryPointOf(LATEST_RELEASE) })).out, /\bnotes\b/)
-})

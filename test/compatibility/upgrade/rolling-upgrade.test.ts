@@ -186,7 +186,7 @@ test('a single node can roll back while its version is held', async (t) => {
 })
 
 for (const earlier of [RELEASE_0_11, PREVIOUS])
-  test(`from ${earlier.name}: a single node and its application are upgraded, and the rows stay writable`, async (t) => {
+  test(`from ${earlier.name}: a single node and its application are upgraded together, and the rows stay writable`, async (t) => {
     const [node] = (await createNodes(t, earlier, 1)) as [UpgradeNode]
     await node.start('previous')
     const applications = new LibraryLoads([node])
@@ -196,7 +196,7 @@ for (const earlier of [RELEASE_0_11, PREVIOUS])
     await applications.move(node, 'current', () => node.stop('SIGTERM').then(() => node.start('current')))
     await applications.progress()
     t.diagnostic(
-      `the new application finished its first rounds ${Math.round(performance.now() - stoppedMs)} ms after the upgrade began`,
+      `the new application finished its first rounds ${Math.round(performance.now() - stoppedMs)} ms after the old one was stopped`,
     )
     await applications.stop()
     await applications.verify()

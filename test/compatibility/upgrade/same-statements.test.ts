@@ -25,7 +25,7 @@ const SCHEMA_CHANGE_INTERVAL = 45
 
 const released = (await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof current
 
-/** The clients of this build's node and of the released node. Each step draws a pair. Both nodes serve the released library. */
+/** The clients of this build's node and of the released node. Each step draws a pair. A node serves only its own library. */
 const CLIENT_PAIRS = [
   ['open()', 'open()'],
   ['open()', 'open()'],
@@ -33,8 +33,6 @@ const CLIENT_PAIRS = [
   ['connect()', 'connect()'],
   ['connect()', 'open()'],
   ['open()', 'connect()'],
-  ['released connect()', 'connect()'],
-  ['released connect()', 'open()'],
 ] as const
 type Clients = Readonly<Record<(typeof CLIENT_PAIRS)[number][number], current.Database>>
 type Side = { readonly runner: StatementRunner; readonly clients: Clients }
@@ -51,16 +49,12 @@ async function startSide(
   const dataDir = await temporaryDirectory(t)
   const db = stack.use(await library.open({ dataDir, listen: { redis: 0, milvus: 0 }, ...OPTIONS }))
   const url = `holdfast://127.0.0.1:${db.endpoints.redis?.port}`
-  const clients = {
-    'open()': db,
-    'connect()': stack.use(await library.connect(url, OPTIONS)),
-    'released connect()': stack.use(await released.connect(url, OPTIONS)),
-  }
+  const clients = { 'open()': db, 'connect()': stack.use(await library.connect(url, OPTIONS)) }
   await createTables(db, db.endpoints.milvus?.port ?? assert.fail())
   return { runner: new StatementRunner(), clients }
 }
 
-/** A gateway without replicas must read every row from the data node of the other release. All clients are one `connect()` handle. */
+/** A gateway without replicas must read every row from the data node of the other release. Both clients use `connect()`. */
 async function startMixedSide(
   t: TestContext,
   stack: AsyncDisposableStack,
@@ -74,10 +68,7 @@ async function startMixedSide(
   const library = gatewayRelease === 'current' ? current : released
   const db = stack.use(await library.connect(urlOf([gateway]), OPTIONS))
   await createTables(db, gateway.ports.milvus)
-  return {
-    runner: new StatementRunner(),
-    clients: { 'open()': db, 'connect()': db, 'released connect()': db },
-  }
+  return { runner: new StatementRunner(), clients: { 'open()': db, 'connect()': db } }
 }
 
 const show = (value: unknown): string =>

@@ -1,4 +1,4 @@
-/** Two releases on one directory with `shared: true`. The owner serves the processes of the latest release, and none older. */
+/** Two releases on one directory with `shared: true`. The owner serves only the processes of its own release. */
 import assert from 'node:assert/strict'
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -63,10 +63,9 @@ for (const release of [RELEASE_0_11, LATEST_RELEASE])
       await until('the new owner listens', async () => existsSync(join(dataDir, '.sockets')))
       older.child.kill('SIGCONT')
       await using db = await opening
-      const isServed = release === LATEST_RELEASE
       assert.match(
         await older.increment(),
-        isServed ? /^3$/ : new RegExp(`runs release ${HOLDFAST_VERSION}, and the library or CLI is older`),
+        new RegExp(`runs release ${HOLDFAST_VERSION}, and the library or CLI is older`),
       )
       assert.equal(await versionOf(t, dataDir), release.clusterVersion)
       if (first === 'older') {
@@ -75,11 +74,10 @@ for (const release of [RELEASE_0_11, LATEST_RELEASE])
         return
       }
       await db.close()
-      const count = isServed ? '4' : '3'
-      assert.equal(await older.increment(), count)
+      assert.equal(await older.increment(), '3')
       await older.close()
       await using alone = await open({ dataDir, shared: true })
-      assert.equal(await alone.keys.get('n'), count)
+      assert.equal(await alone.keys.get('n'), '3')
       assert.equal(await versionOf(t, dataDir), CLUSTER_VERSION_MAX)
     })
 

@@ -50,9 +50,13 @@ async function createCalls(): Promise<Record<string, Call>> {
   // These clients reconnect by themselves. The report has the errors that reach a caller.
   for (const [name, client] of Object.entries<EventEmitter>({ redis, blocking, sentinel, queue, worker }))
     client.on('error', (error) => console.error(`${name}: ${String(error)}`))
-  return {
+  const library: Record<string, Call> = {
     'connect(), keys': (key) => db.keys.set(key, '1').then(() => ({ key })),
     'connect(), rows': (row) => rows.insert([{ id: row, vector: [1, 2] }]).then(() => ({ row })),
+  }
+  return {
+    // An earlier library cannot follow the nodes to this release (test/compatibility/upgrade/library-load.ts).
+    ...(release === undefined && library),
     'ioredis, Sentinel': (key) => sentinel.set(key, '1').then(() => ({ key })),
     ioredis: (key) => redis.set(key, '1').then(() => ({ key })),
     'ioredis, BLPOP': () => blocking.blpop('empty', 0.5).then(() => null),

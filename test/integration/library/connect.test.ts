@@ -194,9 +194,10 @@ async function checkMalformed(port: number): Promise<void> {
     connection.call(['HOLDFAST.CALL', ...words]).then(String, String)
   try {
     await connection.call(['AUTH', ROOT_PASSWORD])
-    assert.match(await call('4', '0', 'list', '', ''), /only version 2 or 3/)
-    for (const name of ['ping', 'hello', 'list'])
-      assert.match(await call('1', '0', name, '', ''), /the library or CLI is older than release 0.12/)
+    assert.match(await call('4', '0', 'list', '', ''), /only version 3 /)
+    for (const version of ['1', '2'])
+      for (const name of ['ping', 'hello', 'list', 'rowCommits'])
+        assert.match(await call(version, '0', name, '', ''), /the library or CLI is older than release 0.13/)
     // `holdfast/client` keeps version 1.
     assert.equal(await call('1', '1', 'ping', '', ''), '1,')
     assert.match(await call('3', '-1', 'list', '', ''), /call ID/)
