@@ -50,8 +50,8 @@ export type FieldHistory = {
   readonly createdMs: number
   readonly hasNamedPartitions: boolean
   readonly shardBy?: string | undefined
-  /** The name of the ID field. Release 0.12 omits it. */
-  readonly key?: string
+  /** The name of the ID field. */
+  readonly key: string
   /** The current names. */
   readonly fields?: readonly string[]
 }
