@@ -50,15 +50,20 @@ const CASES: Record<string, Build[]> = {
   duplicateFreedLater: [upsert(2, 'user 1'), remove, upsert(3, 'user 1')],
   repeatedKey: [insert('error', 2), insert('error', 2), append('a')],
   alias: [upsert(2, 'a'), (commit, name) => upsert(2, 'b')(commit, `${name}_alias`), upsert(2, 'c')],
+  incompleteRow: [append('a'), upsert(2), (commit, name) => commit.upsertRows(name, [{ id: 3 }])],
   failedCommand: [
     append('a'),
     (commit, name) => upsert(2)(commit, name).command('LPUSH', name, 1),
     append('b'),
   ],
 }
-/** The number of members that the handle must send again alone: all after a failed command, or only the invalid one. */
-const RESENT: Record<string, number> = { failedCommand: 3, invalid: 1 }
-const INVALID: Build[] = [append('a'), upsert(2), (commit, name) => commit.upsertRows(name, [{ id: 3 }])]
+/** The number of members that the handle must send again alone: all of them after a failed command or an invalid value. */
+const RESENT: Record<string, number> = { failedCommand: 3, invalid: 3 }
+const INVALID: Build[] = [
+  append('a'),
+  upsert(2),
+  (commit, name) => commit.upsertRows(name, [{ ...user(3), visits: 'many' }]),
+]
 
 function recordRequests(cluster: SimCluster): CommitRequest[] {
   const requests: CommitRequest[] = []

@@ -175,6 +175,10 @@ for (const { id, tenant, ...values } of SHAPES)
       row: (row) => ({ ...row, id: rank(row), own: row.id }),
       read: (rows) => rows.map(({ own, ...row }) => ({ ...row, id: own })),
     }
+    // A handle predicts that an update of one row finds it, until one has not. A wrong prediction would cost a second attempt.
+    const absent = { id: values.ids[0], tenant: values.tenants[0] }
+    for (const { table, key } of [sharded, oracle])
+      assert.equal(await db.transaction((tx) => tx.table(table).update([key(absent)], { n: 0 })), 0)
     const random = createSimRandom(SEED)
     for (let step = 0; step < STEPS; step++) {
       const run = drawStep(db, random, shape)
