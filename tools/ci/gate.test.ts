@@ -34,6 +34,7 @@ it('each listed path or glob selects a test', () => {
 
 it('a process test or a sweep joins the gate only by its own path', () => {
   assert.equal(coreEntryOf('test/integration/tables/new.test.ts'), undefined)
-  assert.equal(coreEntryOf('sim/regressions/library/queues.test.ts'), undefined)
-  assert.equal(coreEntryOf('sim/regressions/library/new.test.ts'), 'sim/regressions/library/*.test.ts')
+  assert.equal(coreEntryOf('sim/seeds/full-disk-seed.test.ts'), 'sim/seeds/full-disk-seed.test.ts')
+  assert.equal(coreEntryOf('sim/seeds/run-seed.test.ts'), undefined)
+  assert.equal(coreEntryOf('sim/mutants/new.test.ts'), 'sim/mutants/*.test.ts')
 })

@@ -42,12 +42,8 @@ export const CORE_JOBS: Readonly<Record<string, number>> = {
   // The data of the oldest and the newest release.
   'test/integration/backups/release-ends.test.ts': 72,
 
-  // The library as its users see it.
-  'sim/regressions/library/*.test.ts': 250,
-  'test/integration/library/direct-history.test.ts': 25,
-  'test/integration/library/library-api.test.ts': 83,
-  'test/integration/library/library-direct.test.ts': 10,
-  'test/integration/manual/library-manual.test.ts': 67,
+  // Reads that bypass the node's thread, which the simulator does not have.
+  'test/integration/library/direct-history.test.ts': 27,
 }
 
 /** The suites of suites.ts, by name. */

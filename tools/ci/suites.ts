@@ -109,7 +109,7 @@ const BEFORE_A_RELEASE: readonly Suite[] = [
     runsFor: RELEASE_AND_NIGHTLY,
     load: 'alone',
     setup: ['bash tools/setup-conda.sh redis-7.2'],
-    parts: shards(4, (shard) => `npm run test:long -- --part rest --timings --shard ${shard}`),
+    parts: shards(5, (shard) => `npm run test:long -- --part rest --timings --shard ${shard}`),
     tests: findTestFiles('rest'),
   },
   {
