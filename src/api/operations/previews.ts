@@ -28,11 +28,12 @@ import type { Id, Row } from '../value-types.ts'
 import { partsOf } from '../write-arguments.ts'
 import { type EarlierWrites, type PreviewReply, planPreview } from './preview-plan.ts'
 import { actionsOf, type DeleteAction } from './previewed-actions.ts'
+import { readArgumentsOf } from './reads/read-statement.ts'
 import type { ReadArguments } from './reads/row-reads.ts'
 import { runRead } from './reads/run-read.ts'
 import { keepingJsonNulls } from './row-encoding.ts'
 import type { ReadClient } from './service-client.ts'
-import { readArgumentsOf, type Statement } from './transaction-statements.ts'
+import type { Statement } from './transaction-statements.ts'
 import { idsOf, objectsOf, type RowChange, requestOf } from './write-operations.ts'
 
 /** `ids`: the rows that a write changes. `rows`: those of an update, whole. `skipped`: the positions that an insert ignores. */

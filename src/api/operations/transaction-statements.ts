@@ -3,25 +3,16 @@
 import { isCount } from '../../base/json/json-shape.ts'
 import type { RowRequest } from '../../server/tables/commits/resolve-statements.ts'
 import { invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
-import type { MayPack } from '../packed-rows.ts'
 import { STAGED_ROWS_MAX } from '../staged-writes.ts'
 import type { Observed } from './preview-plan.ts'
-import { checkReadOptions, type ReadArguments, rowReadOf } from './reads/row-reads.ts'
+import { type ReadStatement, readArgumentsOf } from './reads/read-statement.ts'
+import { rowReadOf } from './reads/row-reads.ts'
 import type { ReadClient } from './service-client.ts'
 import { type RowChange, requestOf, type Use } from './write-operations.ts'
 
-const READS = ['get', 'query', 'page', 'count', 'aggregate'] as const
-
 export type { Observed }
 
-export type Statement =
-  | RowChange
-  | readonly [
-      method: 'Query',
-      collection: string,
-      operation: (typeof READS)[number],
-      args: readonly unknown[],
-    ]
+export type Statement = RowChange | ReadStatement
 
 /** A write that the client has answered without a preview is `'staged'`. */
 export type Statements = readonly (readonly [Statement, Observed | 'staged'])[]
@@ -55,18 +46,6 @@ export function statementRequest(
     compared,
     expected: use.expected,
   }
-}
-
-/** Checks the form of a transaction's read, and converts it for the planner. */
-export function readArgumentsOf([, , operation, args]: Exclude<Statement, RowChange>): ReadArguments {
-  if (!READS.includes(operation) || !Array.isArray(args))
-    throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
-  const read: ReadArguments =
-    operation === 'get'
-      ? [operation, args[0], args[1], false]
-      : [operation, args[0], undefined, args[1] as MayPack]
-  checkReadOptions(read)
-  return read
 }
 
 export function checkStatements(statements: Statements): void {

@@ -1,0 +1,25 @@
+/** A read in a transaction. The views' thread imports this module, so it must not import the code of writes. */
+import { invalidArgument } from '../../arguments.ts'
+import type { MayPack } from '../../packed-rows.ts'
+import { checkReadOptions, type ReadArguments } from './row-reads.ts'
+
+const READS = ['get', 'query', 'page', 'count', 'aggregate'] as const
+
+export type ReadStatement = readonly [
+  method: 'Query',
+  collection: string,
+  operation: (typeof READS)[number],
+  args: readonly unknown[],
+]
+
+/** Checks the form of a transaction's read, and converts it for the planner. */
+export function readArgumentsOf([, , operation, args]: ReadStatement): ReadArguments {
+  if (!READS.includes(operation) || !Array.isArray(args))
+    throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
+  const read: ReadArguments =
+    operation === 'get'
+      ? [operation, args[0], args[1], false]
+      : [operation, args[0], undefined, args[1] as MayPack]
+  checkReadOptions(read)
+  return read
+}
