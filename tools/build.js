@@ -13,6 +13,8 @@ const THREADS = [
   'runtime/collections-worker.js',
   'env-node/log-lane-worker.js',
 ]
+/** Each thread has its own copy of the node's code, so its indentation would add megabytes. Short lines keep stack traces readable. */
+const COMPACT_THREAD = { minifyWhitespace: true, lineLimit: 120 }
 const ENTRIES = Object.values(JSON.parse(await readFile(inRoot('package.json'), 'utf8')).exports).filter(
   (entry) => entry.default !== undefined,
 )
@@ -41,7 +43,7 @@ function specifierOf(file, outdir) {
  * and read a thousand modules as to load one file. Packages stay external, and lazy imports become chunks, so they stay lazy.
  * Modules that the entry points share become chunks too, so each class exists once.
  */
-async function bundle(entryPoints, outdir, unbundled) {
+async function bundle(entryPoints, outdir, { unbundled, ...options }) {
   const setup = (plugin) => {
     plugin.onLoad({ filter: /\.js$/ }, (module) => keepModuleUrl(module.path, outdir))
     if (unbundled === undefined) return
@@ -61,6 +63,7 @@ async function bundle(entryPoints, outdir, unbundled) {
     platform: 'node',
     packages: 'external',
     logLevel: 'warning',
+    ...options,
     plugins: [{ name: 'module-url', setup }],
   })
   for (const entry of entryPoints)
@@ -111,11 +114,11 @@ const modules = (await readdir(inRoot('dist'), { recursive: true }))
   .filter((name) => name.endsWith('.js'))
   .map((name) => inRoot(`dist/${name}`))
 const threads = THREADS.map((file) => inRoot(`dist/${file}`))
-for (const entry of threads) await bundle([entry], path.dirname(entry))
+for (const entry of threads) await bundle([entry], path.dirname(entry), COMPACT_THREAD)
 const library = ENTRIES.map((entry) => entry.default)
   .filter((file) => !UNBUNDLED.test(file))
   .map(inRoot)
-await bundle(library, inRoot('dist'), UNBUNDLED)
+await bundle(library, inRoot('dist'), { unbundled: UNBUNDLED })
 const bundles = new Set([...threads, ...library])
 await compact(modules.filter((file) => !bundles.has(file) && !UNBUNDLED.test(file.replaceAll(path.sep, '/'))))
 for (const entry of ENTRIES)
