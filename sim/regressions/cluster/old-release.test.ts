@@ -29,8 +29,8 @@ const SHORT_LOGS = {
 type Upgrade = { readonly cluster: SimCluster; readonly old: SimNode; readonly written: number[] }
 
 /** Three nodes on the newest release, with all groups at the current version. `old` leads none of them. */
-async function begin(groupOptions: Partial<GroupOptions> = {}): Promise<Upgrade> {
-  const cluster = createSimCluster({ seed: 'old program', nodes: 3, node: { groupOptions } })
+async function begin(groupOptions: Partial<GroupOptions> = {}, seed = 'old program'): Promise<Upgrade> {
+  const cluster = createSimCluster({ seed, nodes: 3, node: { groupOptions } })
   for (const node of cluster.nodes) node.release = NEWEST_RELEASE
   await formCluster(cluster)
   const old = cluster.nodes.find(({ replicas }) => replicas.every(({ raft }) => raft.role !== 'leader'))
@@ -95,7 +95,8 @@ test('an old binary does not open an engine that a newer one wrote', async () =>
 })
 
 test('an old binary does not install a snapshot of a newer version', async () => {
-  const upgrade = await begin(SHORT_LOGS)
+  // The restart also raises the control group. With this seed, the snapshot arrives before that entry.
+  const upgrade = await begin(SHORT_LOGS, 'old snapshot 2')
   upgrade.old.crash('reset', false)
   await raise(upgrade, KEYS)
   restart(upgrade.old, CURRENT)
