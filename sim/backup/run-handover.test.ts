@@ -23,5 +23,5 @@ test('overlapping instances keep their promises under random faults', async (t) 
 })
 
 test('a fault at any request of a handover breaks no promise', async (t) => {
-  t.diagnostic(await sweepHandover((at) => at % STRIDE === 0))
+  t.diagnostic(await sweepHandover(`1/${STRIDE}`))
 })

@@ -6,6 +6,7 @@
 import assert from 'node:assert/strict'
 import { storageError, toStorageError } from '../../src/base/errors/errors.ts'
 import { PROBE_MS, TAKEOVER_MS } from '../../src/server/backup/lease/writer-lease.ts'
+import { shardOf } from '../../tools/shard-option.ts'
 import type { SimRandom } from '../world/random.ts'
 import { ClientHistory, COUNTERS } from './client-history.ts'
 import { type Instance, Instances, type Row, type StoreCall } from './instances.ts'
@@ -48,8 +49,8 @@ export async function runHandover(plan: HandoverPlan): Promise<HandoverReport> {
   }
 }
 
-/** Runs the chosen cases among all pairs of a fault and a request of a handover. Returns a summary. */
-export async function sweepHandover(isChosen: (position: number) => boolean): Promise<string> {
+/** Runs one `shard`, such as `2/4`, of all pairs of a fault and a request of a handover. Returns a summary. */
+export async function sweepHandover(shard: string): Promise<string> {
   const plan = { seed: 'sweep', deployments: 2, faultShare: 0 }
   const { steps } = await runHandover({ ...plan, directed: { fault: 'error', step: -1, victim: 'new' } })
   const cases = FAULTS.flatMap((fault) =>
@@ -58,7 +59,7 @@ export async function sweepHandover(isChosen: (position: number) => boolean): Pr
       : (['old', 'new'] as const)
     ).flatMap((victim) => Array.from({ length: steps }, (_, at) => ({ fault, victim, step: at + 1 }))),
   )
-  const chosen = cases.filter((_, at) => isChosen(at))
+  const chosen = shardOf(cases, shard)
   assert(chosen.length > 0, 'no case is chosen')
   for (const directed of chosen) await runHandover({ ...plan, directed })
   return `${chosen.length} of ${cases.length} cases over ${steps} requests`
