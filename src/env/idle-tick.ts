@@ -1,6 +1,6 @@
 /**
- * Runs the polls of an idle node without peers on one slow tick, because waking the thread costs more CPU time than a poll does
- * (docs/internals/design/idle-nodes.md). Timeouts and other timers do not pass through here.
+ * Runs the polls of an idle node without peers on one slow tick, because waking the thread costs more CPU time than a poll does.
+ * Timeouts and other timers do not pass through here.
  *
  * A poll runs on the last tick within its interval, so it is never late. A poll whose interval is shorter than a tick runs on
  * every tick, and returns to its own interval at the first activity.
