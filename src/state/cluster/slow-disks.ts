@@ -1,6 +1,6 @@
 /**
- * Keeps two slow disks out of one group when a group is added or a node is removed. Every
- * commit of such a group would wait for one of them. Pure.
+ * Keeps two slow disks out of one group when a group is added or a node is removed. Every commit of such a group would wait
+ * for one of them. Pure.
  *
  * The catalog does not record which disks are slow. The control group places replicas on the nodes that a command lists as
  * reachable, so the proposer leaves the slow nodes out of that list if the resulting placement is better.
