@@ -1,3 +1,24 @@
+/** Helpers that create fewer promises than `async` functions and `finally` do. Every table call passes through them. */
+
+export type MaybePromise<Value> = Value | Promise<Value>
+
+/** Passes a value to `next` at once, or the result of a promise when that resolves. */
+export function andThen<Value, Result>(
+  value: MaybePromise<Value>,
+  next: (value: Value) => MaybePromise<Result>,
+): MaybePromise<Result> {
+  return value instanceof Promise ? value.then(next) : next(value)
+}
+
+/** Like `Promise.try`, except that it returns the promise of `call` itself. */
+export function promiseOf(call: () => unknown): Promise<unknown> {
+  try {
+    return Promise.resolve(call())
+  } catch (error) {
+    return Promise.reject(error as Error)
+  }
+}
+
 /**
  * Most calls release something when they end, and `promise.finally` creates four promises for that. This function does the
  * same with one. It does not wait for `onEnd`, which must therefore be synchronous.

@@ -11,7 +11,6 @@
 
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { DeclaredConstraints } from '../../api/operations/schema/declared-constraints.ts'
-import type { CallOperation } from '../../api/operations/table.ts'
 import type { RowChange } from '../../api/operations/write-operations.ts'
 import { partsOf } from '../../api/write-arguments.ts'
 import { toWideJson } from '../../base/json/wide-json.ts'
@@ -70,16 +69,17 @@ export class ConstraintCheck {
     return [method, table, rows, required, options, this.#declared] as RowChange
   }
 
-  /** Returns the transport for the reads of a handle. */
-  guardReads<Reader extends Caller>(reader: Reader): Reader {
+  /** Takes the result of a read that has just begun, or a promise of it, and withholds it until the check has passed. */
+  guardRead(result: unknown): unknown {
+    if (this.#state !== 'unconfirmed' || currentStep() !== undefined) return result
+    return Promise.all([result, this.#confirm()]).then(() => result)
+  }
+
+  /** Returns a transport that passes each call through `guardRead`. */
+  guardReads(reader: Caller): Caller {
     if (this.#state !== 'unconfirmed') return reader
     const send = reader.call.bind(reader) as (...request: unknown[]) => Promise<unknown>
-    const call = (...request: unknown[]): Promise<unknown> => {
-      const result = send(...request)
-      if (this.#state !== 'unconfirmed' || currentStep() !== undefined) return result
-      return Promise.all([result, this.#confirm()]).then(() => result)
-    }
-    return { ...reader, call: call as CallOperation }
+    return { call: ((...request: unknown[]) => this.guardRead(send(...request))) as Caller['call'] }
   }
 
   #confirm(): Promise<void> {

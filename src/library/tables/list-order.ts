@@ -9,16 +9,23 @@
 import { isDate } from 'node:util/types'
 import type { Row } from '../../api/api.ts'
 import { isPlainObject } from '../../api/arguments.ts'
+import { andThen, type MaybePromise } from '../when-settled.ts'
 import { type Declaration, UNTYPED } from './declaration.ts'
 
 /** Sorts `rows` by the first position of their keys in `ids`. `readKeys` repeats the read with `fields: []`. */
-export async function inListOrder(
+export function inListOrder(
   ids: readonly unknown[],
   rows: Row[],
   declaration: Declaration,
-  readKeys: () => Promise<Row[]>,
-): Promise<Row[]> {
-  const names = keyNamesOf(ids, rows, declaration) ?? Object.keys((await readKeys())[0] ?? {})
+  readKeys: () => MaybePromise<Row[]>,
+): MaybePromise<Row[]> {
+  if (rows.length < 2) return rows
+  const names = keyNamesOf(ids, rows, declaration)
+  if (names !== null) return sortByKeys(ids, rows, names)
+  return andThen(readKeys(), (keys) => sortByKeys(ids, rows, Object.keys(keys[0] ?? {})))
+}
+
+function sortByKeys(ids: readonly unknown[], rows: Row[], names: readonly string[]): Row[] {
   const textIn = (key: unknown): string =>
     isPlainObject(key) ? JSON.stringify(names.map((name) => textOf(key[name]))) : textOf(key)
   const positions = new Map<string, number>()

@@ -1,45 +1,29 @@
 /** The application's handles on tables. The node's thread validates and executes the calls. */
 
-import type {
-  Collection,
-  CollectionOptions,
-  Collections,
-  Hit,
-  QueryOptions,
-  Row,
-  RowKey,
-} from '../../api/api.ts'
-import { checkOptions, invalidArgument, isPlainObject } from '../../api/arguments.ts'
+import type { Collection, CollectionOptions, Collections, Hit, QueryOptions } from '../../api/api.ts'
+import { invalidArgument, isPlainObject } from '../../api/arguments.ts'
 import type { HitLists } from '../../api/flat-hits.ts'
 import { type FlatHits, toHits } from '../../api/flat-hits.ts'
-import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { GroupOptions } from '../../api/operations/reads/grouped-counts.ts'
 import type { Page } from '../../api/operations/reads/row-pages.ts'
-import type { ChangeResult, RowChange } from '../../api/operations/write-operations.ts'
 import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
-import { partsOf } from '../../api/write-arguments.ts'
-import { abortable, droppable, signalOf, withoutSignal } from '../abortable.ts'
-import { toPlainOptions } from '../conditions.ts'
+import { abortable, droppable, signalOf } from '../abortable.ts'
 import type { HandleOptions } from '../field-rules.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { createRebuild } from '../migrations/rebuild.ts'
-import { refuseAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
 import { guardOptions } from '../unknown-options.ts'
+import { promiseOf } from '../when-settled.ts'
 import { type ConstraintCheck, ConstraintChecks } from './constraint-check.ts'
 import { type Declaration, declarationOf, splitOptions, UNTYPED } from './declaration.ts'
-import { inListOrder } from './list-order.ts'
-import { createOneRowCalls } from './one-row-calls.ts'
-import { type RowChanges, rowChanges, WHOLE_ROWS } from './row-changes.ts'
-import { createRowDecoder, decodeAggregates, decodeGroups, type RowDecoder, senderOf } from './row-decoder.ts'
+import { decodeGroups, senderOf } from './row-decoder.ts'
 import { toPlainData, trim } from './row-inputs.ts'
 import { createSchemaChanges, isPermanent } from './schema-changes.ts'
 import { SchemaFollower } from './schema-follower.ts'
-import { queryBy } from './strict-conditions.ts'
+import { bindCalls, MAY_PACK, type RunStatement, sentOptions, TableCalls } from './table-calls.ts'
 import { withUniqueOptions } from './unique-options.ts'
 
-/** The last argument of a read, which lets the node answer with packed rows. */
-const MAY_PACK = true
+type Caller = Pick<HandleTransport, 'call'>
 
 /**
  * A handle holds the key of its declaration in this property, so that a copy or a Proxy of the handle has the key too. The key is
@@ -125,112 +109,91 @@ export function createTables(thread: HandleTransport): Omit<Collections, 'relate
   })
 }
 
-/**
- * How a table handle sends its writes. A transaction supplies its own `send`, and a `copy` because it keeps the values
- * until its commit.
- */
-type Writer = {
-  readonly send: (change: RowChange, options: unknown) => Promise<ChangeResult>
-  readonly copy?: (value: unknown) => unknown
-}
-
-/** `retain` is for a `call` that is valid only until the handle's method first awaits. It returns one that stays valid. */
-type Caller = Pick<HandleTransport, 'call'> & { readonly retain?: () => Pick<HandleTransport, 'call'> }
-
+/** Builds a table handle, whose calls go to `transport`. */
 export function createTable(
-  transport: Caller & Pick<HandleTransport, 'policy'>,
+  transport: Pick<HandleTransport, 'call' | 'policy'>,
   name: string,
   declaration: Declaration,
-  { send, copy }: Writer = {
-    send: (change, options) => droppable(transport, options).call('change', change),
-  },
 ): Collection {
-  const { policy } = transport
-  const thread = declaration.constraints?.guardReads(transport) ?? transport
-  const decode = createRowDecoder(name, declaration)
-  const { rows, hits } = resultReaders(decode, declaration)
-  const reads = createReads(transport, name, declaration, rows)
-  const { query } = reads
-  const own = rowChanges(name, declaration, copy)
-  const changes = (options: unknown): RowChanges => {
-    const followed = options === WHOLE_ROWS ? declaration : policy.namedRules.forWrite(name, declaration)
-    return followed === declaration ? own : rowChanges(name, followed, copy)
-  }
-  const writes = createWrites(changes, send, rows)
-  return guardOptions<Collection>('collection', {
-    name,
-    ...writes,
-    ...reads,
-    ...createOneRowCalls(name, { query, ...writes }),
-    async getBy(values, options = {}) {
-      checkOptions('getBy()', options, ['fields', 'signal'])
-      return (await query(Object.assign(queryBy(values), options)))[0] ?? null
+  const { constraints, fields, follower } = declaration
+  const calls = new TableCalls(name, declaration, transport.policy.namedRules)
+  const run: RunStatement = (statement, signal) =>
+    statement[0] === 'Query'
+      ? abortable(transport, signal && { signal }).call(
+          statement[2] as 'count',
+          name,
+          ...(statement[3] as [never]),
+        )
+      : droppable(transport, signal && { signal }).call('change', statement)
+  const thread = constraints?.guardReads(transport) ?? transport
+  return {
+    ...(bindCalls(calls, run, promiseOf) as Collection),
+    async page(options = {}) {
+      const page = await abortable(thread, options).call('page', name, sentOptions(options))
+      return { rows: await calls.rowsOf(page.rows, options.fields), next: page.next }
     },
-    async first(options = {}) {
-      checkOptions('first()', options, ['where', 'filter', 'values', 'orderBy', 'offset', 'fields', 'signal'])
-      return (await query({ ...options, limit: 1 }))[0] ?? null
-    },
+    countBy: async (field, options = {}) =>
+      decodeGroups(
+        name,
+        fields.find((each) => each.name === field),
+        await abortable(thread, options).call('countBy', name, field, sentOptions(options) as GroupOptions),
+      ),
     async *scan(options = {}) {
       let cursor: Page['next'] = null
       const signal = signalOf(options)
       const readPage = (): Promise<Page<ResultRows>> =>
-        abortable(thread, options).call('scan', name, sent(options), cursor, MAY_PACK)
+        abortable(thread, options).call('scan', name, sentOptions(options), cursor, MAY_PACK)
       do {
         const page = await trace('collection.scan', name, readPage)
         const found = unpackRows(page.rows)
-        await declaration.follower?.follow(found, options.fields)
+        await follower?.follow(found, options.fields)
         for (const row of found) {
           signal?.throwIfAborted()
-          decode?.(row, options.fields)
+          calls.decode([row], options.fields)
           yield row
         }
         cursor = page.next
       } while (cursor !== null)
     },
-    ...createSearches(thread, name, hits),
-    ...createIndexes(transport, name),
-    explain: async (options) => abortable(thread, options).call('explain', name, sent(options)),
-    load: () => transport.call('load', name),
-    release: () => transport.call('release', name),
-  })
-}
-
-/** Reads rows by key, in the order of `ids`. It sorts them before they are decoded, which may remove the shard key. */
-function readListed(
-  transport: Caller,
-  name: string,
-  declaration: Declaration,
-  ids: readonly RowKey[],
-  options: QueryOptions,
-): Promise<ResultRows> {
-  const result = abortable(transport, options).call('get', name, ids, withoutSignal(options), MAY_PACK)
-  if (!Array.isArray(ids) || ids.length < 2) return result
-  // The caller may reuse its list before the rows arrive.
-  const [listed, later] = [[...ids], transport.retain?.() ?? transport]
-  const readKeys = async (): Promise<Row[]> =>
-    unpackRows(await abortable(later, options).call('get', name, listed, { fields: [] }, MAY_PACK))
-  return result
-    .then(unpackRows)
-    .then((found) => (found.length < 2 ? found : inListOrder(listed, found, declaration, readKeys)))
+    ...createSearches(thread, calls),
+    explain: async (options) => abortable(thread, options).call('explain', name, sentOptions(options)),
+    ...guardOptions<Pick<Collection, 'createIndex' | 'dropIndex' | 'listIndexes' | 'load' | 'release'>>(
+      'collection',
+      {
+        ...createIndexes(transport, name),
+        load: () => transport.call('load', name),
+        release: () => transport.call('release', name),
+      },
+    ),
+  }
 }
 
 function createSearches(
-  thread: Pick<HandleTransport, 'call'>,
-  name: string,
-  hits: ReturnType<typeof resultReaders>['hits'],
+  thread: Caller,
+  calls: TableCalls,
 ): Pick<Collection, 'search' | 'searchMany' | 'hybridSearch'> {
+  const { name } = calls
+  const hits = async (read: Promise<FlatHits>, options: QueryOptions): Promise<Hit[]> => {
+    const found = toHits(await read)
+    const decoding = calls.rowsOf(
+      found.map(({ row }) => row),
+      options?.fields,
+    )
+    if (decoding instanceof Promise) await decoding
+    return found
+  }
   return {
     async search(vector, options = {}) {
-      const related = senderOf(name, options)?.('search', trim(vector), sent(options))
+      const related = senderOf(name, options)?.('search', trim(vector), sentOptions(options))
       return hits(
         related?.then(flatOf) ??
-          abortable(thread, options).call('search', name, trim(vector), sent(options), MAY_PACK),
+          abortable(thread, options).call('search', name, trim(vector), sentOptions(options), MAY_PACK),
         options,
       )
     },
     async searchMany(queries, options = {}) {
       if (!Array.isArray(queries)) throw invalidArgument('queries must be an array')
-      const args = [queries.map(trim), sent(options)] as const
+      const args = [queries.map(trim), sentOptions(options)] as const
       const [counts, flat] = await (senderOf(name, options)?.('searchMany', ...args) ??
         abortable(thread, options).call('searchMany', name, ...args))
       const all = await hits(Promise.resolve(flat), options)
@@ -239,7 +202,7 @@ function createSearches(
     },
     async hybridSearch(queries, options = {}) {
       if (!Array.isArray(queries)) throw invalidArgument('queries must be an array')
-      const args = [queries.map(trim), sent(options)] as const
+      const args = [queries.map(trim), sentOptions(options)] as const
       const related = senderOf(name, options)?.('hybridSearch', ...args)
       return hits(
         related?.then(flatOf) ?? abortable(thread, options).call('hybridSearch', name, ...args),
@@ -253,41 +216,8 @@ function flatOf([, flat]: HitLists): FlatHits {
   return flat
 }
 
-function createReads(
-  caller: Caller,
-  name: string,
-  declaration: Declaration,
-  rows: ReturnType<typeof resultReaders>['rows'],
-): Pick<Collection, 'get' | 'query' | 'page' | 'count' | 'aggregate' | 'countBy'> {
-  const thread = declaration.constraints?.guardReads(caller) ?? caller
-  const { fields } = declaration
-  return {
-    get: async (ids, options = {}) =>
-      rows(readListed(thread, name, declaration, plain(ids), options), options),
-    query: async (options) =>
-      rows(abortable(thread, options).call('query', name, sent(options), MAY_PACK), options),
-    async page(options = {}) {
-      const page = await abortable(thread, options).call('page', name, sent(options))
-      return { rows: await rows(Promise.resolve(page.rows), options), next: page.next }
-    },
-    count: async (options = {}) => abortable(thread, options).call('count', name, sent(options)),
-    async aggregate(options?: object) {
-      for (const group of [(options as Row | undefined)?.['groupBy']].flat())
-        if (isPlainObject(group)) refuseAbbreviation(group['timeZone'])
-      const result = await abortable(thread, options).call('aggregate', name, sent(options ?? {}))
-      return decodeAggregates(name, fields, result) as never
-    },
-    countBy: async (field, options = {}) =>
-      decodeGroups(
-        name,
-        fields.find((each) => each.name === field),
-        await abortable(thread, options).call('countBy', name, field, sent(options) as GroupOptions),
-      ),
-  }
-}
-
 function createIndexes(
-  thread: Pick<HandleTransport, 'call'>,
+  thread: Caller,
   name: string,
 ): Pick<Collection, 'createIndex' | 'dropIndex' | 'listIndexes'> {
   return {
@@ -308,79 +238,4 @@ function createIndexes(
     },
     listIndexes: async (options) => abortable(thread, options).call('listIndexes', name),
   }
-}
-
-function resultReaders(
-  decode: RowDecoder | null,
-  { follower }: Declaration,
-): {
-  readonly rows: (read: Promise<ResultRows>, options: QueryOptions) => Promise<Row[]>
-  readonly hits: (read: Promise<FlatHits>, options: QueryOptions) => Promise<Hit[]>
-} {
-  return {
-    async rows(read, options) {
-      const found = unpackRows(await read)
-      const following = follower?.follow(found, options.fields)
-      if (following) await following
-      if (decode !== null) for (const row of found) decode(row, options.fields)
-      return found
-    },
-    async hits(read, options) {
-      const found = toHits(await read)
-      const following = follower?.follow(
-        found.map(({ row }) => row),
-        options.fields,
-      )
-      if (following) await following
-      if (decode !== null) for (const { row } of found) decode(row, options.fields)
-      return found
-    },
-  }
-}
-
-/**
- * Builds the write methods of a table handle. Their results are cast, because the type depends on the option
- * `returning`.
- */
-function createWrites(
-  changes: (options: unknown) => RowChanges,
-  send: Writer['send'],
-  decodeRows: ReturnType<typeof resultReaders>['rows'],
-): Pick<Collection, 'insert' | 'upsert' | 'update' | 'updateMany' | 'delete' | 'deleteMany'> {
-  const write = async (change: RowChange, options: unknown): Promise<never> => {
-    const result = await send(change, options)
-    const returning = partsOf(change).options.returning
-    try {
-      if (returning !== undefined)
-        await decodeRows(Promise.resolve(result as Row[]), returning === true ? {} : { fields: returning })
-    } catch (error) {
-      if (!(error instanceof HoldfastError)) throw error
-      const { code, message, hint } = error
-      throw new HoldfastError({ code, message: `the write was executed, but ${message}`, hint })
-    }
-    return result as never
-  }
-  return {
-    insert: async (rows: readonly Row[], options?: unknown) =>
-      write(changes(options).put('Insert', rows, options), options),
-    upsert: async (rows: readonly Row[], options?: unknown) =>
-      write(changes(options).put('Upsert', rows, options), options),
-    update: async (...args: Parameters<RowChanges['update']>) =>
-      write(changes(args[2]).update(...args), args[2]),
-    updateMany: async (...args: Parameters<RowChanges['update']>) =>
-      write(changes(args[2]).updateMany(...args), args[2]),
-    deleteMany: async (...args: Parameters<RowChanges['delete']>) =>
-      write(changes(args[1]).deleteMany(...args), args[1]),
-    delete: async (...args: Parameters<RowChanges['delete']>) =>
-      write(changes(args[1]).delete(...args), args[1]),
-  }
-}
-
-/** IDs and filter values are converted as the values of rows are, so that they match. */
-function plain<Value>(argument: Value): Value {
-  return toPlainData(argument, 'IDs and filter values')
-}
-
-function sent<Options>(options: Options): Options {
-  return toPlainOptions(withoutSignal(options))
 }
