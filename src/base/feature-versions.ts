@@ -89,12 +89,14 @@ export const FEATURE_VERSIONS = {
   refusalReceipts: 13,
   /** The cluster key is not replicated, so no backup contains it. Members discard the key of version 12, and fetch the leader's. */
   privateClusterKey: 13,
-  /** A frame whose operations have relations can be forwarded to the leader's commit queue. */
-  relatedFrames: 13,
+  /** A frame with relations, filters or digests can be forwarded to the leader's commit queue. */
+  selectingFrames: 13,
   /** A table with references can be rebuilt, and the switch moves them to the copy. */
   rebuiltReferences: 13,
   /** The measure `distinct` in the aggregates that a gateway sends to its peers. An earlier node would compute a maximum instead. */
   distinctCounts: 13,
+  /** The filter of a read that a gateway sends to a peer may have a tree besides its text. */
+  filterTrees: 13,
   /** QLIST lists the leases of a queue, so that a node without a volume can return its running jobs at a handover. */
   leaseListing: 13,
 } as const

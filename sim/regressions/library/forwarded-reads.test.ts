@@ -5,8 +5,8 @@ import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { READ_PLANNER } from '../../../src/api/operations/reads/plan-read.ts'
 import { NodeCatalog } from '../../../src/server/tables/catalog/table-catalog.ts'
-import { KnownFilters } from '../../../src/server/views/known-filters.ts'
 import { ViewHost } from '../../../src/server/views/view-host.ts'
+import { BoundFilter } from '../../../src/state/tables/filter/bound-filter.ts'
 import { KEY_BYTES_MAX } from '../../../src/state/tables/scalar-index/key-encoding.ts'
 import { createSimRandom } from '../../world/random.ts'
 import { runConnected } from './connect-scenario.ts'
@@ -190,7 +190,7 @@ test('a lookup by a unique field is compiled once, and follows writes and schema
     assert.equal(await idBy({ code: 0.5 }), undefined)
     await users.update([2], { name: 'b' })
     await users.delete([0])
-    const compiles = mock.method(KnownFilters.prototype, 'compile').mock
+    const compiles = mock.method(BoundFilter.prototype, 'compile').mock
     assert.deepEqual(
       [await idBy({ name: 'a' }), await idBy({ name: 'b' }), await idBy({ code: -2 })],
       [undefined, 2, undefined],
@@ -250,7 +250,7 @@ test('a prepared query returns the rows that a scan returns, also from a snapsho
         },
         { readOnly: true },
       )
-    const compiles = mock.method(KnownFilters.prototype, 'compile').mock
+    const compiles = mock.method(BoundFilter.prototype, 'compile').mock
     await indexed.query({ where: { team: 3 }, orderBy: { rank: 'desc' }, limit: 20 })
     await indexed.query({ where: { team: 3, role: 'é1' } })
     assert.equal(compiles.callCount(), 0)

@@ -12,8 +12,11 @@ import { invalidArgument } from '../arguments.ts'
 /** Unix times in seconds since 2001, and in milliseconds until 2286. As microseconds, all are in the first months of 1970. */
 const COARSE_TIME = { min: 1e9, max: 1e13 }
 
-/** With `isCombined`, the caller puts the expression in parentheses, so it must be valid by itself. */
-export function refuseMistakes(schema: Schema, filter: Filter, isCombined: boolean): void {
+/** The options `filter` and `values`. */
+export type WrittenFilter = Filter & { readonly expression: string }
+
+/** With `isCombined`, the text may be put in parentheses for a peer (release-12-filters.ts), so it must be valid by itself. */
+export function refuseMistakes(schema: Schema, filter: WrittenFilter, isCombined: boolean): void {
   const { expression, values } = filter
   const dates = schema.fields.filter(
     ({ type, name }) => type === DataType.timestamptz && expression.includes(name),
@@ -33,7 +36,7 @@ export function refuseMistakes(schema: Schema, filter: Filter, isCombined: boole
   }
 }
 
-function refuseQuotedValues({ expression, values }: Filter): void {
+function refuseQuotedValues({ expression, values }: WrittenFilter): void {
   const [quoted, used] = [new Set<string>(), new Set<string>()]
   let isTemplate = false
   for (const token = new TokenReader(expression); !token.isEnd(); token.advance()) {

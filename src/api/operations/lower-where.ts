@@ -1,7 +1,10 @@
 /**
- * Lowers a `where` object to a filter expression, so that one compiler and one planner serve both. Every value travels as a
- * template, never as text. Anything that could widen the match by accident, such as `undefined`, is refused.
+ * Lowers a `where` object to the tree of a filter, so that one compiler and one planner serve it and the Milvus filters. Anything that
+ * could widen the match by accident, such as `undefined`, is refused.
+ *
+ * A name is resolved once for each version of a table, so a call only checks its operators and values, and puts them into the tree.
  */
+
 import { isDate } from 'node:util/types'
 import {
   DataType,
@@ -21,10 +24,25 @@ import {
 } from '../../state/tables/columns/sharding.ts'
 import { kindOfValue } from '../../state/tables/filter/compile-comparison.ts'
 import { nearFields } from '../../state/tables/filter/filter-error.ts'
-import { WHERE_TEMPLATE } from '../../state/tables/filter/syntax/parse-syntax.ts'
+import { CONDITIONS_MAX, LIST_ITEMS_MAX } from '../../state/tables/filter/limits.ts'
+import {
+  allOf,
+  anyOf,
+  callOf,
+  caseless,
+  comparison,
+  complement,
+  constantOf,
+  isIn,
+  isLike,
+  isNull,
+  listOf,
+  nameOf,
+  negation,
+} from '../../state/tables/filter/syntax/build-syntax.ts'
+import type { List, Name, Syntax } from '../../state/tables/filter/syntax/syntax.ts'
 import { explain } from '../../state/tables/refusals/explain.ts'
 import { resolveFieldPath } from '../../state/tables/request/order-by.ts'
-import type { Filter, FilterValue } from '../../state/tables/request/read-plans.ts'
 import { showValue } from '../../state/tables/values/bad-value.ts'
 import { narrow } from '../../state/tables/values/exact-json.ts'
 import { parseTimestamp } from '../../state/tables/values/timestamps.ts'
@@ -32,6 +50,8 @@ import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { isEncodable, isInt64, withoutDate } from './row-encoding.ts'
 
 const DEPTH_MAX = 64
+/** A table with a dynamic field has any number of names. */
+const TARGETS_MAX = 256
 const RANGES = { gt: '>', gte: '>=', lt: '<', lte: '<=' } as const
 const OPERATORS =
   'eq, ne, in, notIn, gt, gte, lt, lte, startsWith, endsWith, contains, containsAny, containsAll and ignoreCase'
@@ -40,7 +60,7 @@ type Kind = 'string' | 'number' | 'boolean' | 'Date' | 'json' | 'opaque'
 
 /** The left side of a condition. For an array, `kind` is that of its items. */
 type Target = {
-  readonly text: string
+  readonly name: Name
   readonly kind: Kind
   readonly isArray: boolean
   readonly isRowId: boolean
@@ -50,14 +70,12 @@ type Target = {
   readonly hasMicroseconds: boolean
 }
 
-/** The expression is empty if `where` has no condition. Its templates are added to `values`, which several expressions may share. */
-export function lowerWhere(
-  schema: Schema,
-  where: unknown,
-  values: Map<string, FilterValue> = new Map(),
-): Filter {
-  const lowering = new Lowering(schema, values)
-  return { expression: lowering.conditions(where, 'where', 0), values: lowering.values }
+const targets = new WeakMap<Schema, Map<string, Target>>()
+
+/** Null if `where` has no condition. */
+export function lowerWhere(schema: Schema, where: unknown): Syntax | null {
+  const conditions = new Lowering(schema).conditions(where, 'where', 0)
+  return conditions.length === 0 ? null : allOf(conditions)
 }
 
 /** Resolves a field, a key of the dynamic field or a JSON path. `what` names the option in errors. */
@@ -73,170 +91,174 @@ export function resolveName(schema: Schema, name: string, what: string): ReturnT
   throw invalidArgument(`${what} has '${name}', which is not a field; the table has ${near}`)
 }
 
-/** In each method, `what` is the position of the value in the application's object, for errors. */
+/** In each method and function, `what` is the position of the value in the application's object, for errors. */
 class Lowering {
-  readonly values: Map<string, FilterValue>
   readonly #schema: Schema
+  #count = 0
 
-  constructor(schema: Schema, values: Map<string, FilterValue>) {
-    this.values = values
+  constructor(schema: Schema) {
     this.#schema = schema
   }
 
-  conditions(where: unknown, what: string, depth: number): string {
+  /** The conditions that a row must all pass. */
+  conditions(where: unknown, what: string, depth: number): Syntax[] {
     if (!isPlainObject(where)) throw wrong(what, 'an object of conditions', where)
     if (depth > DEPTH_MAX) throw invalidArgument(`where is nested deeper than ${DEPTH_MAX} levels`)
-    let expression = ''
+    const conditions: Syntax[] = []
     for (const name of Object.keys(where)) {
-      const part =
-        name === 'and' || name === 'or' || name === 'not'
-          ? this.#logical(name, where[name], `${what}.${name}`, depth + 1)
-          : this.#field(name, where[name], what)
-      expression = both(expression, part)
+      if (name !== 'and' && name !== 'or' && name !== 'not')
+        conditions.push(this.#field(name, where[name], what))
+      else
+        for (const one of this.#logical(name, where[name], `${what}.${name}`, depth + 1)) conditions.push(one)
     }
-    return expression
+    return conditions
   }
 
-  #logical(operator: 'and' | 'or' | 'not', value: unknown, what: string, depth: number): string {
-    const nested = (part: unknown, at: string): string => this.conditions(part, at, depth)
-    const required = (part: unknown, at: string): string => nonEmpty(nested(part, at), at)
-    if (operator === 'and') return mapList(value, what, nested).reduce(both, '')
-    return operator === 'or'
-      ? anyOf(mapList(value, what, required))
-      : this.#call('$not', required(value, what))
+  #logical(operator: 'and' | 'or' | 'not', value: unknown, what: string, depth: number): Syntax[] {
+    const nested = (part: unknown, at: string): Syntax[] => this.conditions(part, at, depth)
+    const required = (part: unknown, at: string): Syntax => nonEmpty(nested(part, at), at)
+    if (operator === 'and') return mapList(value, what, nested).flat()
+    return [operator === 'or' ? anyOf(mapList(value, what, required)) : complement(required(value, what))]
   }
 
-  #field(name: string, condition: unknown, parent: string): string {
+  #field(name: string, condition: unknown, parent: string): Syntax {
+    if (++this.#count > CONDITIONS_MAX)
+      throw invalidArgument(`where has more than ${CONDITIONS_MAX} conditions; use inArray() with a list`)
     const what = `${parent}.${name}`
-    const { field, path } = resolveName(this.#schema, name, parent)
-    const target: Target = {
-      text: path.reduce<string>((text, step) => `${text}[${JSON.stringify(step)}]`, field.name),
-      kind: kindOfField(field),
-      isArray: field.type === DataType.array && path.length === 0,
-      isRowId: field.isRowId === true,
-      isTextKey: isKeyField(field) && field.type === DataType.varChar,
-      ignoresCase: false,
-      hasMicroseconds: field.type === DataType.timestamptz && hasMicroseconds(field),
-    }
-    if (!isPlainObject(condition)) return this.#equals(target, condition, what)
+    const exact = targetOf(this.#schema, name, parent)
+    if (!isPlainObject(condition)) return equals(exact, condition, what)
     const { ignoreCase = false, ...operators } = condition
     if (typeof ignoreCase !== 'boolean') throw wrong(`${what}.ignoreCase`, 'a boolean', ignoreCase)
-    if (ignoreCase) requireString(target, `${what}.ignoreCase`)
-    const parts = Object.entries(operators).map(([operator, value]) =>
-      this.#operator({ ...target, ignoresCase: ignoreCase }, operator, value, `${what}.${operator}`),
+    if (ignoreCase) requireString(exact, `${what}.ignoreCase`)
+    const target = ignoreCase ? { ...exact, ignoresCase: true } : exact
+    const parts = Object.keys(operators).map((operator) =>
+      lowerOperator(target, operator, operators[operator], `${what}.${operator}`),
     )
-    return nonEmpty(parts.join(' and '), what)
+    return nonEmpty(parts, what)
   }
+}
 
-  #operator(target: Target, operator: string, value: unknown, what: string): string {
-    const { text, isArray, ignoresCase, kind } = target
-    switch (operator) {
-      case 'eq':
-        return this.#equals(target, value, what)
-      case 'ne':
-        return value === null ? `${text} is not null` : this.#call('$not', this.#equals(target, value, what))
-      case 'in':
-        return this.#member(target, value, what)
-      case 'notIn':
-        return this.#call('$not', this.#member(target, value, what))
-      case 'gt':
-      case 'gte':
-      case 'lt':
-      case 'lte':
-        if (isArray || ignoresCase)
-          throw invalidArgument(`${what} applies neither to arrays nor with ignoreCase`)
-        return this.#range(target, operator, value, what)
-      case 'startsWith':
-      case 'endsWith':
-        return this.#substring(target, operator, value, what)
-      case 'contains':
-        return this.#contains(target, value, what)
-      case 'containsAny':
-      case 'containsAll':
-        if (ignoresCase || !(isArray || kind === 'json'))
-          throw invalidArgument(`${what} applies only to arrays, without ignoreCase`)
-        return `array_contains_${operator === 'containsAny' ? 'any' : 'all'}(${text}, ${this.#list(kind, value, what)})`
-      default:
-        throw invalidArgument(
-          `${what} is not an operator; the operators are ${OPERATORS}${kind === 'json' ? `. Write a JSON path as 'field["key"]'` : ''}`,
-        )
-    }
+function targetOf(schema: Schema, name: string, parent: string): Target {
+  const known = targets.get(schema) ?? new Map<string, Target>()
+  const cached = known.get(name)
+  if (cached !== undefined) return cached
+  const { field, path } = resolveName(schema, name, parent)
+  const target: Target = {
+    name: nameOf(field.name, path),
+    kind: kindOfField(field),
+    isArray: field.type === DataType.array && path.length === 0,
+    isRowId: field.isRowId === true,
+    isTextKey: isKeyField(field) && field.type === DataType.varChar,
+    ignoresCase: false,
+    hasMicroseconds: field.type === DataType.timestamptz && hasMicroseconds(field),
   }
+  if (known.size === TARGETS_MAX) known.clear()
+  targets.set(schema, known.set(name, target))
+  return target
+}
 
-  #range(target: Target, operator: keyof typeof RANGES, value: unknown, what: string): string {
-    const bound = scalar(target.kind, value, what)
-    // A range of the composite key lets a read in key order start at its first match.
-    if (target.isRowId && (typeof bound === 'string' || isInt64(bound))) {
-      const side = operator === 'gt' || operator === 'lte' ? 'after' : 'before'
-      return `${target.text} ${RANGES[operator]} ${this.#bind(bound)} and ${COMPOSITE_KEY_NAME} ${RANGES[operator]} ${this.#bind(keyBound(bound, side))}`
-    }
-    const isEnd = target.hasMicroseconds && isDate(value) && (operator === 'gt' || operator === 'lte')
-    return `${target.text} ${RANGES[operator]} ${this.#bind(isEnd ? narrow(BigInt(bound) + 999n) : bound)}`
+function lowerOperator(target: Target, operator: string, value: unknown, what: string): Syntax {
+  const { name, isArray, ignoresCase, kind } = target
+  switch (operator) {
+    case 'eq':
+      return equals(target, value, what)
+    case 'ne':
+      return value === null ? negation(isNull(name)) : complement(equals(target, value, what))
+    case 'in':
+      return member(target, value, what)
+    case 'notIn':
+      return complement(member(target, value, what))
+    case 'gt':
+    case 'gte':
+    case 'lt':
+    case 'lte':
+      if (isArray || ignoresCase)
+        throw invalidArgument(`${what} applies neither to arrays nor with ignoreCase`)
+      return range(target, operator, value, what)
+    case 'startsWith':
+    case 'endsWith':
+      return substring(target, operator, value, what)
+    case 'contains':
+      return contains(target, value, what)
+    case 'containsAny':
+    case 'containsAll':
+      if (ignoresCase || !(isArray || kind === 'json'))
+        throw invalidArgument(`${what} applies only to arrays, without ignoreCase`)
+      return callOf(
+        operator === 'containsAny' ? 'contains_any' : 'contains_all',
+        name,
+        list(kind, value, what),
+      )
+    default:
+      throw invalidArgument(
+        `${what} is not an operator; the operators are ${OPERATORS}${kind === 'json' ? `. Write a JSON path as 'field["key"]'` : ''}`,
+      )
   }
+}
 
-  #equals(target: Target, value: unknown, what: string): string {
-    const { text, kind, isArray, ignoresCase } = target
-    if (value === null) return `${text} is null`
-    if (target.isTextKey && !isEncodable(value)) return 'false'
-    if (ignoresCase) return this.#substring(target, 'eq', value, what)
-    if (target.hasMicroseconds && isDate(value))
-      return `${this.#range(target, 'gte', value, what)} and ${this.#range(target, 'lte', value, what)}`
-    const isList = isArray || (kind === 'json' && Array.isArray(value))
-    return `${text} == ${isList ? this.#list(kind, value, what) : this.#bind(scalar(kind, value, what))}`
-  }
+function range(target: Target, operator: keyof typeof RANGES, value: unknown, what: string): Syntax {
+  const bound = scalar(target.kind, value, what)
+  const isAfter = operator === 'gt' || operator === 'lte'
+  const limit = (name: Name, at: ScalarValue): Syntax => comparison(name, RANGES[operator], constantOf(at))
+  // A range of the composite key lets a read in key order start at its first match.
+  if (target.isRowId && (typeof bound === 'string' || isInt64(bound)))
+    return allOf([
+      limit(target.name, bound),
+      limit(nameOf(COMPOSITE_KEY_NAME), keyBound(bound, isAfter ? 'after' : 'before')),
+    ])
+  const isEnd = target.hasMicroseconds && isDate(value) && isAfter
+  return limit(target.name, isEnd ? narrow(BigInt(bound) + 999n) : bound)
+}
 
-  #member(target: Target, list: unknown, what: string): string {
-    const { text, kind, isArray, ignoresCase } = target
-    if (target.hasMicroseconds)
-      return anyOf(mapList(list, what, (item, at) => this.#equals(target, item, at)))
-    if (isArray) throw invalidArgument(`${what} does not apply to arrays; use containsAny`)
-    const items = mapList(list, what, (item, at) =>
-      item === null ? null : scalar(ignoresCase ? 'string' : kind, item, at),
-    ).filter((_, at) => !target.isTextKey || isEncodable((list as unknown[])[at]))
-    // A list of a filter has one type, while a JSON value can have any.
-    const lists = Map.groupBy(items, (item) => (item === null ? null : kindOfValue(item)))
-    const parts = Array.from(lists, ([type, values]) => {
-      if (type === null) return `${text} is null`
-      return ignoresCase
-        ? this.#call('$caseless', text, this.#bind(values), '"eq"')
-        : `${text} in ${this.#bind(values)}`
-    })
-    return anyOf(parts)
-  }
+function equals(target: Target, value: unknown, what: string): Syntax {
+  const { name, kind, isArray, ignoresCase } = target
+  if (value === null) return isNull(name)
+  if (target.isTextKey && !isEncodable(value)) return constantOf(false)
+  if (ignoresCase) return substring(target, 'eq', value, what)
+  if (target.hasMicroseconds && isDate(value))
+    return allOf([range(target, 'gte', value, what), range(target, 'lte', value, what)])
+  const isList = isArray || (kind === 'json' && Array.isArray(value))
+  return comparison(name, '==', isList ? list(kind, value, what) : constantOf(scalar(kind, value, what)))
+}
 
-  #contains(target: Target, value: unknown, what: string): string {
-    const { text, kind, isArray, ignoresCase } = target
-    if (ignoresCase || !(isArray || kind === 'json')) return this.#substring(target, 'contains', value, what)
-    const hasItem = `array_contains(${text}, ${this.#bind(scalar(kind, value, what))})`
-    if (isArray || typeof value !== 'string') return hasItem
-    // A JSON value may be a list or a string. The range selects the strings, so that an index serves both branches.
-    return anyOf([hasItem, `${text} >= "" and ${this.#substring(target, 'contains', value, what)}`])
-  }
+function member(target: Target, given: unknown, what: string): Syntax {
+  const { name, kind, isArray, ignoresCase } = target
+  if (target.hasMicroseconds) return anyOf(mapList(given, what, (item, at) => equals(target, item, at)))
+  if (isArray) throw invalidArgument(`${what} does not apply to arrays; use containsAny`)
+  const items = mapList(given, what, (item, at) =>
+    item === null ? null : scalar(ignoresCase ? 'string' : kind, item, at),
+  ).filter((_, at) => !target.isTextKey || isEncodable((given as unknown[])[at]))
+  // A list of a filter has one type, while a JSON value can have any.
+  const lists = Map.groupBy(items, (item) => (item === null ? null : kindOfValue(item)))
+  const parts = Array.from(lists, ([type, listed]) => {
+    const values = listed as ScalarValue[]
+    if (type === null) return isNull(name)
+    return ignoresCase ? caseless(name, values, 'eq') : isIn(name, values)
+  })
+  return anyOf(parts)
+}
 
-  #substring(target: Target, mode: string, value: unknown, what: string): string {
-    requireString(target, what)
-    const wanted = scalar('string', value, what) as string
-    if (target.ignoresCase) return this.#call('$caseless', target.text, this.#bind([wanted]), `"${mode}"`)
-    const before = mode === 'startsWith' ? '' : '%'
-    const after = mode === 'endsWith' ? '' : '%'
-    return `${target.text} like ${this.#bind(before + wanted.replace(/[%_\\]/g, '\\$&') + after)}`
-  }
+function contains(target: Target, value: unknown, what: string): Syntax {
+  const { name, kind, isArray, ignoresCase } = target
+  if (ignoresCase || !(isArray || kind === 'json')) return substring(target, 'contains', value, what)
+  const hasItem = callOf('contains', name, constantOf(scalar(kind, value, what)))
+  if (isArray || typeof value !== 'string') return hasItem
+  // A JSON value may be a list or a string. The range selects the strings, so that an index serves both branches.
+  const isString = comparison(name, '>=', constantOf(''))
+  return anyOf([hasItem, allOf([isString, substring(target, 'contains', value, what)])])
+}
 
-  #list(kind: Kind, list: unknown, what: string): string {
-    return this.#bind(mapList(list, what, (item, at) => scalar(kind, item, at)))
-  }
+function substring(target: Target, mode: string, value: unknown, what: string): Syntax {
+  requireString(target, what)
+  const wanted = scalar('string', value, what) as string
+  if (target.ignoresCase) return caseless(target.name, [wanted], mode)
+  const before = mode === 'startsWith' ? '' : '%'
+  const after = mode === 'endsWith' ? '' : '%'
+  return isLike(target.name, before + wanted.replace(/[%_\\]/g, '\\$&') + after)
+}
 
-  /** The application's own templates cannot start with `$`. */
-  #bind(value: FilterValue): string {
-    const name = `$${this.values.size}`
-    this.values.set(name, value)
-    return `{${name}}`
-  }
-
-  #call(name: '$not' | '$caseless', ...operands: string[]): string {
-    this.values.set(WHERE_TEMPLATE, true)
-    return `${name}(${operands.join(', ')})`
-  }
+function list(kind: Kind, items: unknown, what: string): List {
+  return listOf(mapList(items, what, (item, at) => scalar(kind, item, at)))
 }
 
 function kindOfField(field: Field): Kind {
@@ -270,22 +292,16 @@ function requireString({ kind, isArray }: Target, what: string): void {
     throw invalidArgument(`${what} applies only to strings`)
 }
 
-function mapList<Item>(list: unknown, what: string, map: (item: unknown, what: string) => Item): Item[] {
-  if (!Array.isArray(list)) throw wrong(what, 'an array', list)
-  return Array.from(list, (item: unknown, at) => map(item, `${what}[${at}]`))
+function mapList<Item>(items: unknown, what: string, map: (item: unknown, what: string) => Item): Item[] {
+  if (!Array.isArray(items)) throw wrong(what, 'an array', items)
+  if (items.length > LIST_ITEMS_MAX)
+    throw invalidArgument(`${what} has more than ${LIST_ITEMS_MAX} items; split it over several requests`)
+  return Array.from(items, (item: unknown, at) => map(item, `${what}[${at}]`))
 }
 
-function both(left: string, right: string): string {
-  return left === '' || right === '' ? left + right : `${left} and ${right}`
-}
-
-function anyOf(parts: readonly string[]): string {
-  return parts.length === 0 ? 'false' : `(${parts.join(' or ')})`
-}
-
-function nonEmpty(expression: string, what: string): string {
-  if (expression === '') throw invalidArgument(`${what} has no condition`)
-  return expression
+function nonEmpty(conditions: readonly Syntax[], what: string): Syntax {
+  if (conditions.length === 0) throw invalidArgument(`${what} has no condition`)
+  return allOf(conditions)
 }
 
 function wrong(what: string, expected: string, value: unknown): Error {

@@ -6,6 +6,7 @@ import { unreachable } from '../../base/unreachable.ts'
 import type { Column, Rows } from '../../state/tables/columns/column.ts'
 import { type Field, primaryKeyOf, type Schema } from '../../state/tables/columns/schema.ts'
 import type { Task } from '../../state/tables/common/task.ts'
+import { BoundFilter } from '../../state/tables/filter/bound-filter.ts'
 import { type Expiry, unexpiredRows, withoutExpired } from '../../state/tables/filter/expired-rows.ts'
 import type { ReadTrace } from '../../state/tables/view/read-plan.ts'
 import { searchGroups } from '../../state/tables/view/search/group-hits.ts'
@@ -167,8 +168,9 @@ function search(
   return searchGroups(hosted.view, wanted, { ...groupBy, field: group }, proposer)
 }
 
-function choiceOf(hosted: Asked, { expression, values, partitions }: RowChoice): PinnedChoice {
-  const filter = expression === '' ? null : hosted.filters.compile(expression, hosted.schema, values)
+function choiceOf(hosted: Asked, choice: RowChoice): PinnedChoice {
+  const { expression, partitions } = choice
+  const filter = expression === '' ? null : hosted.filters.compile(new BoundFilter(hosted.schema, choice))
   return {
     filter: hosted.expiry === undefined ? filter : withoutExpired(filter, hosted.expiry),
     partitions: partitions === null ? null : new Set(partitions),

@@ -21,8 +21,9 @@ import { countBits } from '../../state/tables/common/bitmap.ts'
 import { finish, type Task } from '../../state/tables/common/task.ts'
 import { VectorArena } from '../../state/tables/distance/vector-arena.ts'
 import { evaluateFilter } from '../../state/tables/filter/evaluate-filter.ts'
+import { textOf } from '../../state/tables/filter/expression.ts'
 import { compileFilter } from '../../state/tables/filter/parse-filter.ts'
-import { WHERE_TEMPLATE } from '../../state/tables/filter/syntax/parse-syntax.ts'
+import { RELEASE_12_TEMPLATE } from '../../state/tables/filter/syntax/function-names.ts'
 import { ColumnCache } from '../../state/tables/view/column-cache.ts'
 import { Segment } from '../../state/tables/view/segment.ts'
 import { SpillFiles } from './spill-files.ts'
@@ -42,7 +43,7 @@ const FIELDS = [
   makeField(104, '$meta', DataType.json, { isDynamic: true }),
 ]
 const SCHEMA = { fields: FIELDS }
-const TEMPLATES = new Map([[WHERE_TEMPLATE, true]])
+const TEMPLATES = new Map([[RELEASE_12_TEMPLATE, true]])
 const LONG_VALUE_BYTES_MIN = 40
 
 const NUMBERS = [
@@ -182,7 +183,11 @@ for (const seed of [1, 2])
           { kind: 'count', choice },
           denseSearch(VECTOR, random.next(), choice),
         ])
-        assert.deepEqual(contentOf(derived.ask(request)), contentOf(plain.ask(request)), choice.expression)
+        assert.deepEqual(
+          contentOf(derived.ask(request)),
+          contentOf(plain.ask(request)),
+          textOf(choice.expression),
+        )
       }
     }
     assert(appends.callCount() > 200, 'the filters use derived columns')

@@ -17,6 +17,7 @@ import { MemorySpillFile, type SpillFileFault } from '../../../test/support/tabl
 import type { RecordBatch } from '../../state/tables/columns/record-batch.ts'
 import { DataType } from '../../state/tables/columns/schema.ts'
 import { finish } from '../../state/tables/common/task.ts'
+import { textOf } from '../../state/tables/filter/expression.ts'
 import { ColumnCache } from '../../state/tables/view/column-cache.ts'
 import { type LongValuePlacement, SpillFiles } from './spill-files.ts'
 import { ViewHost } from './view-host.ts'
@@ -128,7 +129,7 @@ for (const seed of [1, 2, 3, 4, 5, 6])
       }
       const expected = memory.ask(request)
       assert(found.kind === 'rows' && expected.kind === 'rows')
-      assert.deepEqual(tableOf(found.rows), tableOf(expected.rows), request.choice.expression)
+      assert.deepEqual(tableOf(found.rows), tableOf(expected.rows), textOf(request.choice.expression))
     }
     // A read-back can take the injected faults before any query does.
     assert(reloads > 0 || (seed > 4 && disk.shard.host.status('corrupt').length > 0))
@@ -150,7 +151,7 @@ test('filters give the same rows while the column cache fills, grows and is evic
     const request = query(random.pick(FILTERS))
     const [found, expected] = [shard.ask(request), memory.ask(request)]
     assert(found.kind === 'rows' && expected.kind === 'rows')
-    assert.deepEqual(tableOf(found.rows), tableOf(expected.rows), request.choice.expression)
+    assert.deepEqual(tableOf(found.rows), tableOf(expected.rows), textOf(request.choice.expression))
   }
   shard.host.close(SHARD)
   assert.equal(cache.bytes, 0)

@@ -4,16 +4,17 @@ import { scalarIndexesOf } from '../../state/tables/catalog/scalar-indexes.ts'
 import type { Table } from '../../state/tables/catalog/tables.ts'
 import { dynamicFieldOf, fieldNamed } from '../../state/tables/columns/schema.ts'
 import { idFieldOf } from '../../state/tables/columns/sharding.ts'
+import { type Expression, syntaxOf, textOf } from '../../state/tables/filter/expression.ts'
 import { FilterError } from '../../state/tables/filter/filter-error.ts'
 import type { OrderKey } from '../../state/tables/filter/row-order.ts'
-import { parseSyntax, type TemplateValue } from '../../state/tables/filter/syntax/parse-syntax.ts'
+import type { TemplateValue } from '../../state/tables/filter/syntax/parse-syntax.ts'
 import type { Name, Syntax } from '../../state/tables/filter/syntax/syntax.ts'
 import { isIndexable } from '../../state/tables/scalar-index/key-column.ts'
 
 /** `equalities` and `ranges` are the conditions that every match passes, and that an index can serve. */
 export type FilterShape = { readonly text: string; readonly equalities: Name[]; readonly ranges: Name[] }
 export type ShapedFilter = {
-  readonly expression: string
+  readonly expression: Expression
   readonly values: Iterable<readonly [string, TemplateValue]>
 }
 /** What the activity report shows of a statement. */
@@ -49,19 +50,20 @@ export function shapeKeyOf({ kind, filter, orderBy }: StatementShape): string {
 }
 
 /** Returns one key for expressions that differ only in compared numbers. A JSON path is part of the shape, and can contain any text. */
-function expressionKeyOf(expression: string): string {
+function expressionKeyOf(expression: Expression): string {
+  if (typeof expression !== 'string') return `${expressionKeyOf(expression.text)}\0${show(expression.tree)}`
   if (expression.length > EXPRESSION_CHARS_MAX || expression.includes('[')) return expression
   return expression.replace(COMPARED_NUMBER, '0')
 }
 
 /** Parses an expression once for all its template values and compared numbers. */
 export function shapeOf({ expression, values }: ShapedFilter): FilterShape {
-  if (expression.length > EXPRESSION_CHARS_MAX) return LONG_FILTER
+  if (textOf(expression).length > EXPRESSION_CHARS_MAX) return LONG_FILTER
   const key = expressionKeyOf(expression)
   const known = cached.get(key)
   if (known !== undefined) return known
   try {
-    const syntax = parseSyntax(expression, new Map(values))
+    const syntax = syntaxOf(expression, new Map(values))
     const shape = syntax === null ? NO_FILTER : shapeNamed(`where ${show(syntax)}`.slice(0, SHAPE_CHARS_MAX))
     if (syntax !== null) collectConditions(syntax, shape)
     if (cached.size === CACHED_MAX) cached.clear()
@@ -86,7 +88,7 @@ function show(node: Syntax, budget = { nodes: SHAPE_CHARS_MAX }): string {
     case 'name':
       return showPath(node.name, node.path)
     case 'call':
-      return `${node.name.replace('$', '')}(${node.operands.map((one) => show(one, budget)).join(', ')})`
+      return `${node.name}(${node.operands.map((one) => show(one, budget)).join(', ')})`
     case 'arithmetic':
     case 'comparison':
       return `${part(node.left)} ${node.operator} ${part(node.right)}`
@@ -112,7 +114,7 @@ function collectConditions(node: Syntax, shape: FilterShape): void {
     shape[node.operator === '==' ? 'equalities' : 'ranges'].push(name)
 }
 
-function showPath(name: string, path: Column['path']): string {
+export function showPath(name: string, path: Column['path']): string {
   return name + path.map((step) => `[${JSON.stringify(step)}]`).join('')
 }
 

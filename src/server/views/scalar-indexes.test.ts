@@ -1,4 +1,5 @@
 /** Compares indexed reads, some of them suspended across writes, with plain scans. `SEEDS=N` runs more seeds. */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createSimLog } from '../../../sim/world/logger.ts'
@@ -20,6 +21,7 @@ import { sliceRows } from '../../state/tables/columns/gather-rows.ts'
 import type { RecordBatch } from '../../state/tables/columns/record-batch.ts'
 import { DataType, type Field } from '../../state/tables/columns/schema.ts'
 import { finish, type Task } from '../../state/tables/common/task.ts'
+import { textOf } from '../../state/tables/filter/expression.ts'
 import { type OrderKey, withKeyOrder } from '../../state/tables/filter/row-order.ts'
 import { encodePosition } from '../../state/tables/view/order-position.ts'
 import { Segment } from '../../state/tables/view/segment.ts'
@@ -190,7 +192,7 @@ class Workload {
     ]
     const { field, path } = random.pick([
       ...Array.from({ length: others }, () => random.pick(all)),
-      ...all.filter(({ name }) => expression.includes(name)),
+      ...all.filter(({ name }) => textOf(expression).includes(name)),
     ])
     return { field, path, isDescending: random.chance(0.5), isNullFirst: random.chance(0.5) }
   }
@@ -298,7 +300,10 @@ class Workload {
  * No index serves `id != id`, a query without a limit walks none, and a search with a second, empty text looks up no postings.
  */
 function scan(shard: HostedShard, request: Request, sinceSeconds: number): ViewReply {
-  const choice = { ...request.choice, expression: `(${request.choice.expression || 'id == id'}) or id != id` }
+  const choice = {
+    ...request.choice,
+    expression: `(${textOf(request.choice.expression) || 'id == id'}) or id != id`,
+  }
   const unlimited = request.kind === 'query' && { limit: Number.MAX_SAFE_INTEGER }
   const twice = request.kind === 'search' &&
     request.sparse !== undefined && {

@@ -5,6 +5,7 @@ import { valuesOfFilter } from '../../../server/tables/shards/shard-routing.ts'
 import type { RowsNamed } from '../../../server/tables/statements/select-rows.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../state/tables/columns/schema.ts'
 import { type ShardValues, shardKeyOf, valuesOfKeys } from '../../../state/tables/columns/sharding.ts'
+import { withCondition } from '../../../state/tables/filter/expression.ts'
 import {
   type Filter as BoundFilter,
   checkValueName,
@@ -20,7 +21,7 @@ import { toJsonText } from '../../json-text.ts'
 import type { Filter, Id, QueryOptions, RowKey } from '../../value-types.ts'
 import type { MatchingData } from '../../where-types.ts'
 import { needsCodec } from '../../wire/clone-limits.ts'
-import { refuseMistakes } from '../filter-mistakes.ts'
+import { refuseMistakes, type WrittenFilter } from '../filter-mistakes.ts'
 import { lowerWhere } from '../lower-where.ts'
 import { isEncodable, isInt64, refuseIllFormedIds, withoutDate } from '../row-encoding.ts'
 import { storedIds } from '../row-keys.ts'
@@ -28,29 +29,28 @@ import { storedIds } from '../row-keys.ts'
 export const FILTER_OPTIONS = ['where', 'filter', 'values'] as const
 export const QUERY_OPTIONS = ['where', 'filter', 'values', 'limit', 'offset', 'fields'] as const
 
+const NO_FILTER: WrittenFilter = { expression: '', values: new Map() }
+
 /** The conjunction of `where` and `filter`. Every library call that selects rows gets its filter here. */
 export function filterOf(schema: Schema, options: MatchingData): BoundFilter {
   const written = bindValues(options)
   const hasWhere = Object.hasOwn(options, 'where')
   if (written.expression !== '') refuseMistakes(schema, written, hasWhere)
-  if (!hasWhere) return written
-  const lowered = lowerWhere(schema, options.where)
-  if (lowered.expression === '') return written
-  if (written.expression === '') return lowered
-  return {
-    expression: `(${written.expression}) and ${lowered.expression}`,
-    values: new Map([...written.values, ...lowered.values]),
-  }
+  const tree = hasWhere ? lowerWhere(schema, options.where) : null
+  return tree === null
+    ? written
+    : { expression: withCondition(written.expression, tree), values: written.values }
 }
 
-function bindValues({ filter = '', values = {} }: Filter): BoundFilter {
+function bindValues({ filter = '', values }: Filter): WrittenFilter {
+  if (filter === '' && values === undefined) return NO_FILTER
   if (typeof filter !== 'string')
     throw invalidArgument('filter must be a string, for example "year >= {since}"')
-  if (!isPlainObject(values)) throw invalidArgument('values must be an object')
+  if (values !== undefined && !isPlainObject(values)) throw invalidArgument('values must be an object')
   const bound = new Map<string, FilterValue>()
-  for (const name of Object.keys(values)) {
+  for (const [name, value] of Object.entries(values ?? {})) {
     checkValueName(name)
-    bound.set(name, filterValue(values[name], `filter value '${name}'`))
+    bound.set(name, filterValue(value, `filter value '${name}'`))
   }
   return { expression: filter.trim(), values: bound }
 }

@@ -30,10 +30,12 @@ import type {
   Step,
   Test,
 } from '../../../state/tables/executor/relations/related-plan.ts'
+import { textOf } from '../../../state/tables/filter/expression.ts'
 import { compileFilter, type FilterTemplates } from '../../../state/tables/filter/parse-filter.ts'
 import type { OrderKey } from '../../../state/tables/filter/row-order.ts'
+import { allOf, isIn, nameOf } from '../../../state/tables/filter/syntax/build-syntax.ts'
 import { timeZoneOf } from '../../../state/tables/request/property-values.ts'
-import { type FilterValue, withTimeZone } from '../../../state/tables/request/read-plans.ts'
+import { withTimeZone } from '../../../state/tables/request/read-plans.ts'
 import { invalidArgument } from '../../arguments.ts'
 import type { RelatedCondition, RelatedJoin, RelatedResult, RelatedTest } from '../../related-arguments.ts'
 import { lowerWhere, resolveName } from '../lower-where.ts'
@@ -42,7 +44,6 @@ import { filterOf } from '../reads/read-options.ts'
 /** The most joins and logical operators in one statement, and the most levels of them. */
 const NODES_MAX = 1_024
 const DEPTH_MAX = 128
-const KEYS_TEMPLATE = '$keys'
 
 /** A planned step, as the joins that start from it need it. */
 export type Outer = Route & { readonly table: Table; readonly depth: number }
@@ -165,38 +166,33 @@ export class StepPlanner {
       withTimeZone(filterOf(schema, condition), timeZoneOf(properties)),
     )
     const { expression } = bound
-    // The executor puts the filter in parentheses, and may never run it if the outer step has no rows.
+    // The executor may never run the filter if the outer step has no rows.
     if (condition.filter !== undefined)
       parsed(() => compileFilter(expression, schema, bound.values as FilterTemplates))
     const { shards, shardValues } = routeOf(routeValues(table, valuesOfFilter(schema, bound)))
     this.#routes[position]?.push({ shards, shardValues })
     const number = this.steps.length
-    const values = new Map(bound.values)
-    const terms = keys.map(({ name }) => `${name} in {${KEYS_TEMPLATE}}`)
+    const terms = keys.map(({ name }) => isIn(nameOf(name), []))
+    const own = typeof expression === 'string' ? [] : [expression.tree]
     const shown = {
-      expression: (expression === ''
-        ? terms
-        : keys.length === 0
-          ? [expression]
-          : [...terms, `(${expression})`]
-      ).join(' and '),
-      values: [...values, [KEYS_TEMPLATE, [0]]] as never,
+      expression:
+        terms.length === 0 ? expression : { text: textOf(expression), tree: allOf([...terms, ...own]) },
+      values: bound.values as FilterTemplates,
     }
     this.steps.push({ table, shards, shape: { kind: 'query', filter: shown } })
     const outer = { table, shards, shardValues, depth }
-    const tests = this.#tests(outer, condition.tests, values)
-    const filter = rowFilterOf(table, { expression, values })
+    const tests = this.#tests(outer, condition.tests)
+    const filter = rowFilterOf(table, bound)
     return [{ number, table: table.id, shards, shardValues, filter, tests }, outer]
   }
 
-  /** Adds the values of the tests' expressions to `values`. */
-  #tests(outer: Outer, given: RelatedCondition['tests'], values: Map<string, FilterValue>): Test[] {
+  #tests(outer: Outer, given: RelatedCondition['tests']): Test[] {
     const conjunction = (condition: RelatedCondition): Test[] => {
       const inner = { ...outer, depth: outer.depth + 1 }
       this.#count(inner.depth)
-      const { expression } = lowerWhere(outer.table.schema, requireObject(condition).where ?? {}, values)
-      const tests = this.#tests(inner, condition.tests, values)
-      return expression === '' ? tests : [{ kind: 'where', expression }, ...tests]
+      const where = lowerWhere(outer.table.schema, requireObject(condition).where ?? {})
+      const tests = this.#tests(inner, condition.tests)
+      return where === null ? tests : [{ kind: 'where', condition: where }, ...tests]
     }
     return requireList(given).map((test: RelatedTest): Test => {
       const { kind } = requireObject(test)

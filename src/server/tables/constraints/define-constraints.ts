@@ -22,7 +22,9 @@ import type { RowFilter } from '../../../state/tables/executor/row-selection.ts'
 import { versionsOf } from '../../../state/tables/executor/row-version.ts'
 import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { everyRow, requireDistinct, rowsWithValues } from '../../../state/tables/executor/unique-rows.ts'
-import { Probe, watchedFields } from '../../../state/tables/executor/unique-values.ts'
+import { coverageOf, watchedFields } from '../../../state/tables/executor/unique-values.ts'
+import { expressionOf } from '../../../state/tables/filter/expression.ts'
+import { comparison, constantOf, nameOf } from '../../../state/tables/filter/syntax/build-syntax.ts'
 import { TABLE, worded } from '../../../state/tables/refusals/explain.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
@@ -116,12 +118,8 @@ async function validate(call: Call, definition: Table, number: number, rule: Uni
   const { key, name } = table
   const fields = fieldsReadBy(rule)
   const coveredAfter = (last?: Key): RowFilter => {
-    const probe = new Probe(table, rule)
-    return everyRow(
-      table,
-      probe.covered(last === undefined ? [] : [`${key.name} > ${probe.bind(last)}`]),
-      probe.values,
-    )
+    const after = last === undefined ? [] : [comparison(nameOf(key.name), '>', constantOf(last))]
+    return everyRow(table, expressionOf(...after, ...coverageOf(table, rule)))
   }
   let filter = coveredAfter()
   let seen: Uint8Array | undefined

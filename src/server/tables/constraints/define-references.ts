@@ -38,6 +38,8 @@ import { childrenOf, inBatches, type Link, linksOf } from '../../../state/tables
 import { type RowVersion, versionsOf } from '../../../state/tables/executor/row-version.ts'
 import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { everyRow } from '../../../state/tables/executor/unique-rows.ts'
+import { expressionOf } from '../../../state/tables/filter/expression.ts'
+import { comparison, constantOf, nameOf } from '../../../state/tables/filter/syntax/build-syntax.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
@@ -315,7 +317,10 @@ export async function* pagesOf(
     yield page
     const last = page[PAGE_ROWS - 1]
     if (last === undefined) return
-    filter = everyRow(table, `${table.key.name} > {last}`, [['last', last.keyIn(table)]])
+    filter = everyRow(
+      table,
+      expressionOf(comparison(nameOf(table.key.name), '>', constantOf(last.keyIn(table)))),
+    )
   }
 }
 

@@ -4,10 +4,12 @@
  *
  * Failure model: a null reply means that the node cannot serve the read now. A lost cancellation only costs CPU time.
  */
+
 import type { ByteReader } from '../../../base/byte-reader.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import type { CancelSignal } from '../../../base/cancellation.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
+import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { ReplicaId } from '../../../base/ids.ts'
 import { MEMORY_COSTS, type MemoryLeases, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
 import type { Clock } from '../../../env/clock.ts'
@@ -18,6 +20,7 @@ import { readReply, readRequest, writeReply, writeRequest } from '../../views/vi
 import type { ViewReply, ViewRequest } from '../../views/view-messages.ts'
 import type { ShardHolders } from '../shards/shard-holders.ts'
 import { readLeased } from './leased-reads.ts'
+import { choiceAsText } from './release-12-filters.ts'
 
 const GATEWAY_CHECK_MS = 1_000
 const HOLDER_CHECK_MS = 100
@@ -25,6 +28,7 @@ const HOLDER_CHECK_MS = 100
 export type RemoteReadSources = {
   readonly clock: Clock
   readonly logger: Logger
+  readonly clusterVersion: () => number
   readonly transport: Pick<Transport, 'handle' | 'request' | 'isConnected'>
   readonly workingMemory?: MemoryLeases
   readonly watchHolder?: ShardHolders['watch']
@@ -61,7 +65,8 @@ export class RemoteReads {
 
   async ask(holder: ReplicaId, read: ShardRead): Promise<ViewReply | null> {
     const { shard, request, next, signal, needsWarmView } = read
-    const { clock, transport, watchHolder } = this.#sources
+    const { clock, transport, watchHolder, clusterVersion } = this.#sources
+    const needsText = 'choice' in request && clusterVersion() < FEATURE_VERSIONS.filterTrees
     signal?.throwIfAborted()
     const id = ++this.#lastId
     const { promise, resolve } = Promise.withResolvers<ViewReply | null>()
@@ -81,7 +86,7 @@ export class RemoteReads {
       (writer) => {
         writer.byteString(shard)
         writer.varint(next)
-        writeRequest(request, writer)
+        writeRequest(needsText ? { ...request, choice: choiceAsText(request.choice) } : request, writer)
         writer.varint(id)
         if (needsWarmView) writer.varint(1)
       },

@@ -8,6 +8,7 @@ import { ByteReader } from '../../../base/byte-reader.ts'
 import { ByteWriter } from '../../../base/byte-writer.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
+import { CLUSTER_VERSION_MAX } from '../../../base/format-versions.ts'
 import { makeReplicaId } from '../../../base/ids.ts'
 import { sleep } from '../../../env/clock.ts'
 import type { RequestHandler, Transport } from '../../../replica/transport/transport.ts'
@@ -222,6 +223,7 @@ function createNode(
   const trackers = { awaited: new AwaitedLoads(() => feed), crashes: new ViewCrashes(clock) }
   const reader = new ShardReader({
     readSnapshots: { serve: async () => null },
+    clusterVersion: () => CLUSTER_VERSION_MAX,
     clock,
     logger: log.logger('node'),
     transport,

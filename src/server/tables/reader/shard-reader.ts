@@ -13,6 +13,7 @@ import type { ReplicaId } from '../../../base/ids.ts'
 import { clockOffsetOf, sleep } from '../../../env/clock.ts'
 import { expiredBefore } from '../../../state/tables/catalog/row-life.ts'
 import type { TableLayout } from '../../../state/tables/executor/table.ts'
+import { textOf } from '../../../state/tables/filter/expression.ts'
 import { explain } from '../../../state/tables/refusals/explain.ts'
 import { parseHeadReply, ShardStep } from '../../../state/tables/shard/execute-shard.ts'
 import type { TableViews } from '../../views/table-views.ts'
@@ -373,5 +374,5 @@ function mayUseIndex(request: ViewRequest): boolean {
 function awaitsIndex({ isIndexing }: ShardFeed, request: ViewRequest): boolean {
   if (!isIndexing) return false
   if (request.kind === 'search' || request.kind === 'termStatistics') return true
-  return 'choice' in request && /(text|phrase)_match\s*\(/i.test(request.choice.expression)
+  return 'choice' in request && /(text|phrase)_match\s*\(/i.test(textOf(request.choice.expression))
 }

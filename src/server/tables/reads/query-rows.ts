@@ -5,9 +5,10 @@ import type { Random } from '../../../env/random.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import type { Rows } from '../../../state/tables/columns/column.ts'
 import { sliceRows } from '../../../state/tables/columns/gather-rows.ts'
+import { textOf } from '../../../state/tables/filter/expression.ts'
 import { SEED_TEMPLATE } from '../../../state/tables/filter/syntax/parse-syntax.ts'
 import type { Filter, QueryRequest } from '../../../state/tables/request/read-plans.ts'
-import { type Call } from '../call/call.ts'
+import type { Call } from '../call/call.ts'
 import { askForRows, choiceOf, isStrongRead, refuseOwnPartitions, requireLoaded } from './read-rows.ts'
 import { countRows } from './row-counts.ts'
 
@@ -42,7 +43,7 @@ export async function queryRows(
 }
 
 export function withSeed(random: Pick<Random, 'u32'>, filter: Filter): Filter {
-  if (!takesSample(filter.expression)) return filter
+  if (!takesSample(textOf(filter.expression))) return filter
   return { ...filter, values: new Map([...filter.values, [SEED_TEMPLATE, random.u32()]]) }
 }
 

@@ -3,15 +3,15 @@
  * and may omit members of groups that win overall. Once the winning groups are known, all shards are searched
  * for just those.
  */
+
 import { Buffer } from 'node:buffer'
 import { type Column, hasValue, type Rows } from '../../../state/tables/columns/column.ts'
 import type { Field, ScalarValue } from '../../../state/tables/columns/schema.ts'
+import { withCondition } from '../../../state/tables/filter/expression.ts'
+import { anyOf, isIn, isNull, nameOf } from '../../../state/tables/filter/syntax/build-syntax.ts'
 import type { RowChoice, ViewRequest } from '../../views/view-messages.ts'
 
 type SearchRequest = Extract<ViewRequest, { readonly kind: 'search' }>
-
-/** A template variable name that clients cannot use. */
-const GROUPS = '$groups'
 
 /** `found` has hits from every winning group. */
 export function withinGroups(request: SearchRequest, { id, name }: Field, found: Rows): SearchRequest {
@@ -21,13 +21,9 @@ export function withinGroups(request: SearchRequest, { id, name }: Field, found:
   for (let row = 0; row < found.count; row++)
     if (hasValue(column.validity, row)) values.add(valueAt(column, row))
     else hasNull = true
-  const isOne = `${name} in {${GROUPS}}${hasNull ? ` or ${name} is null` : ''}`
-  const { expression } = request.choice
-  const choice: RowChoice = {
-    ...request.choice,
-    expression: expression === '' ? isOne : `(${expression}) and (${isOne})`,
-    values: new Map([...request.choice.values, [GROUPS, [...values]]]),
-  }
+  const isListed = isIn(nameOf(name), [...values])
+  const isOne = hasNull ? anyOf([isListed, isNull(nameOf(name))]) : isListed
+  const choice: RowChoice = { ...request.choice, expression: withCondition(request.choice.expression, isOne) }
   return { ...request, choice, limit: values.size + Number(hasNull) }
 }
 

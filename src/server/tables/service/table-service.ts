@@ -175,6 +175,7 @@ export class TableService {
     })
     return new ShardReader({
       clock,
+      clusterVersion: this.clusterVersion,
       logger,
       transport,
       views,

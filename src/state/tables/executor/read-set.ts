@@ -9,11 +9,13 @@
 
 import type { Rows } from '../columns/column.ts'
 import { DataType, type Schema } from '../columns/schema.ts'
+import type { Equality } from '../filter/bound-filter.ts'
 import { listedKeys } from '../filter/listed-keys.ts'
 import type { Condition } from '../filter/plan.ts'
 import { toPredicate } from '../filter/to-predicate.ts'
-import { type Predicate, type Reads } from '../shard/predicates.ts'
-import { hashesOf, type Watch, type Watches } from '../shard/watches.ts'
+import type { Predicate, Reads } from '../shard/predicates.ts'
+import { combineHashes, hashesOf, type Watch, type Watches } from '../shard/watches.ts'
+import { hashOfCell } from '../values/cells.ts'
 
 /** A draft that has read more values than this watches every write to the shard. */
 export const WATCHED_HASHES_MAX = 65_536
@@ -101,6 +103,16 @@ export function requiredWatches(condition: Condition, schema: Schema): Watch[] |
       return { fields, hashes: hashesOf(rows, fields) }
     }) ?? null
   )
+}
+
+/** As `requiredWatches`, without a compiled filter. It combines the fields that have one value, or else takes the first list. */
+export function watchOfEqualities(equalities: readonly Equality[]): Watch {
+  const singles = equalities.filter(({ keys }) => keys.length === 1)
+  const watched = singles.length > 0 ? singles : equalities.slice(0, 1)
+  let hashes = [0]
+  for (const { field, keys } of watched)
+    hashes = keys.map((key) => combineHashes(hashes[0] as number, hashOfCell(field, key)))
+  return { fields: watched.map(({ field }) => field.id), hashes }
 }
 
 /** Every match of the condition equals one of these rows in the columns that it has. Null if no equality limits the matches. */

@@ -10,6 +10,8 @@ import { declaredOptions } from '../catalog/unique-declarations.ts'
 import type { Field } from '../columns/schema.ts'
 import { hasCompositeKey, idFieldOf, shardKeyOf } from '../columns/sharding.ts'
 import type { Task } from '../common/task.ts'
+import { type Expression, expressionOf } from '../filter/expression.ts'
+import { allOf, anyOf } from '../filter/syntax/build-syntax.ts'
 import { TABLE, worded } from '../refusals/explain.ts'
 import { RequestError } from '../refusals/request-error.ts'
 import type { Watch } from '../shard/watches.ts'
@@ -22,7 +24,7 @@ import { Rejection } from './rejection.ts'
 import type { RowFilter } from './row-selection.ts'
 import { type RowVersion, versionsOf } from './row-version.ts'
 import { fieldIn, type TableLayout } from './table.ts'
-import { isCovered, Probe, type Tuple, tupleOf, watchedFields } from './unique-values.ts'
+import { coverageOf, equalTo, isCovered, type Tuple, tupleOf, watchedFields } from './unique-values.ts'
 
 /**
  * The number of rows that one index lookup checks. It is lower for a compound constraint, whose filter has a term for
@@ -156,23 +158,22 @@ export function* rowsWithValues(
 }
 
 export function equalToAny(table: TableLayout, rows: readonly RowVersion[], rule: UniqueRule): RowFilter {
-  const probe = new Probe(table, rule)
+  const coverage = coverageOf(table, rule)
   const fields = rule.fields.map((id) => fieldIn(table, id))
-  const branches = (fields.length === 1 ? [rows] : rows.map((row) => [row])).map(
-    (some) => `(${probe.covered(fields.map((field) => probe.equalTo(field, some)))})`,
+  const branches = (fields.length === 1 ? [rows] : rows.map((row) => [row])).map((some) =>
+    allOf([...fields.map((field) => equalTo(rule, field, some)), ...coverage]),
   )
-  return everyRow(table, branches.join(' or '), probe.values)
+  return everyRow(table, expressionOf(anyOf(branches)))
 }
 
 /** Builds a filter over all partitions of the table, including released ones. Throws if the table is not loaded. */
 export function everyRow(
   { name, isLoaded, partitions, hasDroppedPartitions }: TableLayout,
-  expression: string,
-  values: RowFilter['values'] = [],
+  expression: Expression,
 ): RowFilter {
   if (!isLoaded)
     throw new RequestError('collectionNotLoaded', { kind: 'tableNotLoaded', name, neededFor: 'uniqueCheck' })
-  return { expression, values, partitions: hasDroppedPartitions ? partitions : null }
+  return { expression, values: [], partitions: hasDroppedPartitions ? partitions : null }
 }
 
 export function violation(table: TableLayout, row: RowVersion, rule: UniqueRule): Rejection {

@@ -3,7 +3,8 @@
 import type { UniqueRule } from '../catalog/tables.ts'
 import { operandOfTest } from '../catalog/unique-declarations.ts'
 import { DataType, type Field, type ScalarValue } from '../columns/schema.ts'
-import { type TemplateValue, WHERE_TEMPLATE } from '../filter/syntax/parse-syntax.ts'
+import { caseless, isNull, isOneOf, nameOf, negation } from '../filter/syntax/build-syntax.ts'
+import type { Syntax } from '../filter/syntax/syntax.ts'
 import type { Cell, Key } from '../values/cells.ts'
 import type { RowVersion } from './row-version.ts'
 import { fieldIn, type TableLayout } from './table.ts'
@@ -39,40 +40,18 @@ export function operandOf(row: RowVersion, field: Field): ScalarValue {
   return field.type === DataType.bool ? row.cell(field) === 1 : (row.cell(field) as Key)
 }
 
-/** Builds the terms of one filter on a constraint's index, and collects the values of their templates. */
-export class Probe {
-  readonly values: [string, TemplateValue][]
-  readonly #table: TableLayout
-  readonly #rule: UniqueRule
+/** The condition that a field of the constraint equals that of one of `rows`. */
+export function equalTo({ folded }: UniqueRule, field: Field, rows: readonly RowVersion[]): Syntax {
+  const [name, operands] = [nameOf(field.name), rows.map((row) => operandOf(row, field))]
+  return folded?.includes(field.id) ? caseless(name, operands, 'probe') : isOneOf(name, operands)
+}
 
-  constructor(table: TableLayout, rule: UniqueRule) {
-    this.#table = table
-    this.#rule = rule
-    // The parser accepts `$caseless` only with this template.
-    this.values = rule.folded === undefined ? [] : [[WHERE_TEMPLATE, true]]
-  }
-
-  bind(value: TemplateValue): string {
-    return `{v${this.values.push([`v${this.values.length}`, value]) - 1}}`
-  }
-
-  /** The field equals that of one of `rows`. */
-  equalTo(field: Field, rows: readonly RowVersion[]): string {
-    const operands = rows.map((row) => operandOf(row, field))
-    if (this.#rule.folded?.includes(field.id))
-      return `$caseless(${field.name}, ${this.bind(operands)}, "probe")`
-    return operands.length === 1
-      ? `${field.name} == ${this.bind(operands[0] as ScalarValue)}`
-      : `${field.name} in ${this.bind(operands)}`
-  }
-
-  /** The conjunction of `terms` and the constraint's `where`. */
-  covered(terms: readonly string[]): string {
-    const tests = (this.#rule.where ?? []).map(({ field: id, value, isNegated }) => {
-      const field = fieldIn(this.#table, id)
-      if (value === null) return `${field.name} is ${isNegated ? 'not ' : ''}null`
-      return `${field.name} == ${this.bind(operandOfTest(field, value))}`
-    })
-    return [...terms, ...tests].join(' and ')
-  }
+/** The conditions of the constraint's `where`. */
+export function coverageOf(table: TableLayout, { where = [] }: UniqueRule): Syntax[] {
+  return where.map(({ field: id, value, isNegated }) => {
+    const field = fieldIn(table, id)
+    const name = nameOf(field.name)
+    if (value !== null) return isOneOf(name, [operandOfTest(field, value)])
+    return isNegated ? negation(isNull(name)) : isNull(name)
+  })
 }

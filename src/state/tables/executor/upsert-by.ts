@@ -6,6 +6,8 @@
 import { fieldsReadBy } from '../catalog/constraints.ts'
 import type { UniqueRule } from '../catalog/tables.ts'
 import type { Task } from '../common/task.ts'
+import { expressionOf } from '../filter/expression.ts'
+import { comparison, constantOf, nameOf } from '../filter/syntax/build-syntax.ts'
 import type { Cell, Key } from '../values/cells.ts'
 import { narrow } from '../values/exact-json.ts'
 import { slotOfField } from '../values/row-block.ts'
@@ -17,7 +19,7 @@ import { KeyTaken, Rejection } from './rejection.ts'
 import { blockOfVersions, type RowVersion, STEP_ROWS, versionsOf } from './row-version.ts'
 import { fieldIn, type TableLayout, withKeyField } from './table.ts'
 import { everyRow, keyRuleOf, ownRivals, rivalsOf, violation } from './unique-rows.ts'
-import { isCovered, operandOf, Probe, type Tuple, tupleOf } from './unique-values.ts'
+import { coverageOf, equalTo, isCovered, operandOf, type Tuple, tupleOf } from './unique-values.ts'
 
 type UpsertBy = OperationOf<'upsertBy'>
 
@@ -87,14 +89,14 @@ function* withStoredTimes(
 ): Task<RowVersion> {
   const { table } = draft
   if (!isCovered(table, row, rule)) return row
-  const probe = new Probe(table, rule)
-  const terms = rule.fields.map((id) => {
+  const conditions = rule.fields.flatMap((id) => {
     const field = fieldIn(table, id)
-    if (!truncated.includes(id)) return probe.equalTo(field, [row])
-    const value = operandOf(row, field)
-    return `${field.name} >= ${probe.bind(value)} and ${field.name} <= ${probe.bind(narrow(BigInt(value) + 999n))}`
+    if (!truncated.includes(id)) return equalTo(rule, field, [row])
+    const [name, first] = [nameOf(field.name), operandOf(row, field)]
+    const last = narrow(BigInt(first) + 999n)
+    return [comparison(name, '>=', constantOf(first)), comparison(name, '<=', constantOf(last))]
   })
-  const filter = everyRow(table, probe.covered(terms), probe.values)
+  const filter = everyRow(table, expressionOf(...conditions, ...coverageOf(table, rule)))
   const fields = fieldsReadBy(rule).map((id) => fieldIn(table, id))
   const found = (yield* draft.matches(filter, withKeyField(table, fields))).flatMap((block) =>
     versionsOf(block),

@@ -90,7 +90,7 @@ function compileNested(context: Context, syntax: Syntax): Condition {
     case 'call':
       if (syntax.name === 'text_match' || syntax.name === 'phrase_match')
         return compileTextMatch(context, syntax)
-      if (syntax.name === '$not' || syntax.name === '$caseless') return compileInternal(context, syntax)
+      if (syntax.name === 'not' || syntax.name === 'caseless') return compileInternal(context, syntax)
       if (syntax.name === 'random_sample') return compileSample(context, syntax)
       if (syntax.name !== 'array_length') return compileContains(context, syntax)
       break
@@ -168,13 +168,13 @@ function compileLogical(context: Context, operator: 'and' | 'or', parts: readonl
   return sorted.length === 1 && only !== undefined ? only : { kind: operator, operands: sorted }
 }
 
-/** `$not(condition)` and `$caseless(field, {strings}, "mode")`, which the library generates. */
+/** The calls that `complement` and `caseless` of build-syntax.ts create. */
 function compileInternal(
   context: Context,
   { name, operands, at }: Syntax & { readonly kind: 'call' },
 ): Condition {
   const [first, wanted, mode] = operands
-  if (name === '$not' && first !== undefined)
+  if (name === 'not' && first !== undefined)
     return { kind: 'complement', operand: compileCondition(context, first) }
   if (first === undefined || wanted?.kind !== 'list' || mode?.kind !== 'constant')
     throw new FilterError(`${name} has invalid operands`, at, 'use the where option')

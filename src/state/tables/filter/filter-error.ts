@@ -10,13 +10,17 @@ import { ExplainedError, worded } from '../refusals/explain.ts'
 /** The maximum number of suggestions for an unknown name. */
 const NEAR_NAMES_MAX = 5
 
+/** The position of a node that was built without a text. */
+export const NO_POSITION = -1
+
 export class FilterError extends ExplainedError {
   override readonly name = 'FilterError'
   /** Index into the expression's text, in UTF-16 units; the message counts from 1. */
   readonly position: number
 
   constructor(what: Text, position: number, hint: Text) {
-    super(worded`${what} (at character ${position + 1} of the filter): ${hint}`)
+    const place = position === NO_POSITION ? '' : ` (at character ${position + 1} of the filter)`
+    super(worded`${what}${place}: ${hint}`)
     this.position = position
   }
 }

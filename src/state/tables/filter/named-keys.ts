@@ -2,22 +2,23 @@
  * Recognises filters that only list primary keys, such as `id in [1, 2]` or `id == 1`, whose rows are known
  * without a scan, and filters that fix the shard key. Throws a `FilterError` for invalid syntax.
  */
+
 import { DataType, fieldNamed, primaryKeyOf, type ScalarValue, type Schema } from '../columns/schema.ts'
 import { type ShardValues, shardKeyOf, valuesOfKeys } from '../columns/sharding.ts'
 import { fitsInt64 } from './arithmetic.ts'
+import { type Expression, syntaxOf } from './expression.ts'
 import type { FilterTemplates } from './parse-filter.ts'
-import { preparedSyntax } from './syntax/prepared-syntax.ts'
 import type { Syntax } from './syntax/syntax.ts'
 import { isIllFormed } from './unpaired-surrogates.ts'
 
 /** Returns null for any other filter. */
 export function keysNamedBy(
-  text: string,
+  expression: Expression,
   schema: Schema,
   templates: FilterTemplates,
 ): readonly ScalarValue[] | null {
   const { name, type } = primaryKeyOf(schema)
-  const syntax = preparedSyntax(text, templates)
+  const syntax = syntaxOf(expression, templates)
   const [operand, values] = syntax === null ? [] : membersOf(syntax)
   if (operand?.kind !== 'name' || operand.name !== name || operand.path.length > 0) return null
   const isKey = (value: ScalarValue): boolean =>
@@ -26,8 +27,12 @@ export function keysNamedBy(
 }
 
 /** Null unless the table is sharded, and the filter limits the shard key by equalities. */
-export function shardValuesNamedBy(text: string, schema: Schema, templates: FilterTemplates): ShardValues {
-  const syntax = shardKeyOf(schema) === null ? null : preparedSyntax(text, templates)
+export function shardValuesNamedBy(
+  expression: Expression,
+  schema: Schema,
+  templates: FilterTemplates,
+): ShardValues {
+  const syntax = shardKeyOf(schema) === null ? null : syntaxOf(expression, templates)
   return syntax && shardValuesOf(syntax, schema)
 }
 

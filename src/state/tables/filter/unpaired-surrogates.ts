@@ -86,7 +86,7 @@ function onJson(context: Context, predicate: Predicate, replaced: Condition, com
     valuesOf(given).filter((one) => !isIllFormed(one)),
   ]
   const call = syntax.kind === 'call' ? syntax.name : null
-  const inList = call === null ? syntax.kind === 'comparison' && given.kind === 'list' : call !== '$caseless'
+  const inList = call === null ? syntax.kind === 'comparison' && given.kind === 'list' : call !== 'caseless'
   const matching = (pattern: string, flags = 'u'): Condition => ({
     kind: 'jsonString',
     field: field.id,
@@ -118,7 +118,7 @@ function onJson(context: Context, predicate: Predicate, replaced: Condition, com
     return all(replaced, ...exact.map((one) => equalTo([one])))
   const found = all(
     replaced,
-    call === '$caseless' ? matching(exact.map(escaped).join('|'), 'iu') : equalTo(exact),
+    call === 'caseless' ? matching(exact.map(escaped).join('|'), 'iu') : equalTo(exact),
   )
   return others.length === 0 ? found : { kind: 'or', operands: [compile(withValues(others)), found] }
 }

@@ -2,6 +2,7 @@
 
 import type { Column } from '../columns/column.ts'
 import type { Field, ScalarValue } from '../columns/schema.ts'
+import { type Expression, textOf } from '../filter/expression.ts'
 import type { Filter as CompiledFilter } from '../filter/plan.ts'
 import type { OrderKey } from '../filter/row-order.ts'
 import { TIME_ZONE_TEMPLATE } from '../filter/syntax/parse-syntax.ts'
@@ -72,7 +73,7 @@ export type FilterValue =
 
 export type Filter = {
   /** An empty expression matches all rows. */
-  readonly expression: string
+  readonly expression: Expression
   readonly values: ReadonlyMap<string, FilterValue>
 }
 
@@ -153,7 +154,7 @@ export type SearchInputs = Pick<VectorSearch, 'queries' | 'filter'>
 
 /** Makes the filter interpret timestamps that have no offset in `timeZone`. */
 export function withTimeZone(filter: Filter, timeZone: string): Filter {
-  if (timeZone === UTC || !/\biso\s*["']/i.test(filter.expression)) return filter
+  if (timeZone === UTC || !/\biso\s*["']/i.test(textOf(filter.expression))) return filter
   return { ...filter, values: new Map([...filter.values, [TIME_ZONE_TEMPLATE, timeZone]]) }
 }
 

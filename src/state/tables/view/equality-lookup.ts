@@ -4,12 +4,15 @@
  * values, and leaves the query to the planner (query.ts) as soon as it turns out to have many candidates.
  */
 
+import { utf8ToBytes } from '../../../base/bytes.ts'
 import type { UniqueRule } from '../catalog/tables.ts'
 import type { Schema } from '../columns/schema.ts'
 import { hasBit } from '../common/bitmap.ts'
 import type { Task } from '../common/task.ts'
+import type { Equality } from '../filter/bound-filter.ts'
 import { firstRows, type OrderKey, rowComparator } from '../filter/row-order.ts'
-import { type KeyRange, rangesOf, targetOf } from '../scalar-index/key-ranges.ts'
+import { type KeyRange, rangesOf, rangesOfValues, targetOf } from '../scalar-index/key-ranges.ts'
+import type { Key } from '../values/cells.ts'
 import { isEquality } from './access-paths.ts'
 import { entryCountOf, type IndexSpan, searchIndex } from './index-lookup.ts'
 import type { ReadTrace } from './read-plan.ts'
@@ -32,6 +35,37 @@ type Wanted = Pick<PinnedChoice, 'pinned'> & {
   readonly order: readonly OrderKey[]
   readonly limit: number
   readonly trace: ReadTrace
+}
+
+/**
+ * Null unless the first columns of an index are the fields of `equalities`, and hold each value exactly. It prefers an index that
+ * continues with the ordering key.
+ */
+export function lookupOfEqualities(
+  equalities: readonly Equality[],
+  key: OrderKey,
+  indexes: readonly ScalarIndex[],
+): EqualityLookup | null {
+  const { length } = equalities
+  const suitable = indexes.filter(({ columns }) =>
+    equalities.every(({ field: { id } }) =>
+      columns.some(({ field, isFolded }, at) => field.id === id && !isFolded && at < length),
+    ),
+  )
+  const index = suitable.find((one) => isSortedBy(one, length, key)) ?? suitable[0]
+  if (index === undefined) return null
+  const box: (readonly KeyRange[])[] = []
+  for (const { field, keyType } of index.columns.slice(0, length)) {
+    const { keys } = equalities.find((one) => one.field.id === field.id) as Equality
+    const { ranges, isExact } = rangesOfValues(keys.map(storedForm), keyType)
+    if (!isExact) return null
+    box.push(ranges)
+  }
+  return { index, box }
+}
+
+function storedForm(key: Key): string | bigint {
+  return typeof key === 'string' ? utf8ToBytes(key) : BigInt(key)
 }
 
 /** Null unless the index of one of the `unique` constraints decides which rows are chosen. */

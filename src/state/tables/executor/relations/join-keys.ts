@@ -2,12 +2,13 @@
 
 import { isPlainObject } from '../../../../base/json/json-shape.ts'
 import { DataType, type Field, type ScalarValue } from '../../columns/schema.ts'
-import { type TemplateValue, WHERE_TEMPLATE } from '../../filter/syntax/parse-syntax.ts'
+import { allOf, anyOf, constantOf, isOneOf, nameOf } from '../../filter/syntax/build-syntax.ts'
+import type { Syntax } from '../../filter/syntax/syntax.ts'
 import { cellsIn } from '../../values/cells.ts'
 import { parseStoredJson } from '../../values/exact-json.ts'
 import { type RowBlock, valuesIn } from '../../values/row-block.ts'
 import { canEqual } from '../../view/key-probe.ts'
-import type { RowFilter } from '../row-selection.ts'
+import { type RowFilter, restricted } from '../row-selection.ts'
 import { fieldIn, type TableLayout } from '../table.ts'
 import type { JoinColumn } from './related-plan.ts'
 
@@ -106,62 +107,31 @@ function valuesAt(keys: readonly JoinKey[], at: number): ScalarValue[] {
   return [...new Set(keys.map((key) => key[at] as ScalarValue))]
 }
 
-/** Adds terms to a filter, and collects the values of their templates. */
-export class FilterTerms {
-  readonly #table: TableLayout
-  readonly #filter: RowFilter
-  readonly #values: (readonly [string, TemplateValue])[]
+/**
+ * Matches exactly the rows with one of `given`. Each column gets a condition of its own, from which the view chooses an index. If
+ * several columns vary, a further condition lists their valid combinations.
+ */
+export function hasKeyIn(
+  table: TableLayout,
+  columns: readonly JoinColumn[],
+  given: readonly JoinKey[],
+): Syntax {
+  const fields = columns.map(({ field }) => fieldIn(table, field))
+  const keys = given.filter((key) => fields.every((field, at) => canEqual(field, key[at] as ScalarValue)))
+  if (keys.length === 0) return constantOf(false)
+  const eachColumnIn = (some: readonly JoinKey[]): Syntax =>
+    allOf(columns.map(({ key }, at) => hasValueIn(fields[at] as Field, key, valuesAt(some, at))))
+  const branches = branchesOf(keys)
+  return branches.length === 1
+    ? eachColumnIn(keys)
+    : allOf([eachColumnIn(keys), anyOf(branches.map(eachColumnIn))])
+}
 
-  constructor(table: TableLayout, filter: RowFilter) {
-    this.#table = table
-    this.#filter = filter
-    this.#values = [...filter.values]
-  }
-
-  /**
-   * Matches exactly the rows with one of `given`. Each column gets a term of its own, from which the view chooses an index. If
-   * several columns vary, a further term lists their valid combinations.
-   */
-  keyIn(columns: readonly JoinColumn[], given: readonly JoinKey[]): string {
-    const fields = columns.map(({ field }) => fieldIn(this.#table, field))
-    const keys = given.filter((key) => fields.every((field, at) => canEqual(field, key[at] as ScalarValue)))
-    if (keys.length === 0) return 'false'
-    const eachColumnIn = (some: readonly JoinKey[]): string =>
-      columns.map((column, at) => this.#valueIn(column, valuesAt(some, at))).join(' and ')
-    const branches = branchesOf(keys)
-    return branches.length === 1
-      ? eachColumnIn(keys)
-      : `${eachColumnIn(keys)} and (${branches.map(eachColumnIn).join(' or ')})`
-  }
-
-  /** True unless `term` is true, also for a row with a null. */
-  not(term: string): string {
-    // The parser accepts `$not` only with this template.
-    this.#values.push([WHERE_TEMPLATE, true])
-    return `$not(${term})`
-  }
-
-  /** The conjunction of the filter and `terms`. */
-  filterWith(terms: readonly string[]): RowFilter {
-    const { expression, partitions } = this.#filter
-    const all = expression === '' ? terms : [`(${expression})`, ...terms]
-    return { expression: all.join(' and '), values: this.#values, partitions }
-  }
-
-  #valueIn({ field, key }: JoinColumn, values: readonly ScalarValue[]): string {
-    const { name } = fieldIn(this.#table, field)
-    if (key === undefined) return this.#nameIn(name, values)
-    // A list of a filter has one type, while a JSON value can have any.
-    const lists = Map.groupBy(values, (value) => (typeof value === 'bigint' ? 'number' : typeof value))
-    const path = `${name}[${JSON.stringify(key)}]`
-    return `(${Array.from(lists.values(), (list) => this.#nameIn(path, list)).join(' or ')})`
-  }
-
-  #nameIn(name: string, values: readonly ScalarValue[]): string {
-    const template = `$${this.#values.length}`
-    this.#values.push([template, values.length === 1 ? (values[0] as ScalarValue) : values])
-    return `${name} ${values.length === 1 ? '==' : 'in'} {${template}}`
-  }
+function hasValueIn({ name }: Field, key: string | undefined, values: readonly ScalarValue[]): Syntax {
+  if (key === undefined) return isOneOf(nameOf(name), values)
+  // A list of a filter has one type, while a JSON value can have any.
+  const lists = Map.groupBy(values, (value) => (typeof value === 'bigint' ? 'number' : typeof value))
+  return anyOf(Array.from(lists.values(), (list) => isOneOf(nameOf(name, [key]), list)))
 }
 
 /** Restricts a filter to the rows with one of `keys`. */
@@ -171,6 +141,5 @@ export function withKeys(
   columns: readonly JoinColumn[],
   keys: readonly JoinKey[],
 ): RowFilter {
-  const terms = new FilterTerms(table, filter)
-  return terms.filterWith([terms.keyIn(columns, keys)])
+  return restricted(filter, hasKeyIn(table, columns, keys))
 }

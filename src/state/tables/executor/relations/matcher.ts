@@ -13,16 +13,19 @@
 import { DataType, type Field } from '../../columns/schema.ts'
 import { shardKeyOf } from '../../columns/sharding.ts'
 import type { Task } from '../../common/task.ts'
+import { expressionOf } from '../../filter/expression.ts'
 import { type OrderKey, withKeyOrder } from '../../filter/row-order.ts'
+import { allOf, anyOf, complement } from '../../filter/syntax/build-syntax.ts'
+import type { Syntax } from '../../filter/syntax/syntax.ts'
 import { narrow } from '../../values/exact-json.ts'
 import { gatherBlock, keysInBlock, type RowBlock, toRows } from '../../values/row-block.ts'
 import { encodePosition } from '../../view/order-position.ts'
 import { Rejection } from '../rejection.ts'
-import type { RowFilter } from '../row-selection.ts'
+import { type RowFilter, restricted } from '../row-selection.ts'
 import type { TableLayout } from '../table.ts'
 import { type Owned, PAGE_ROWS } from './filtered-probe.ts'
 import {
-  FilterTerms,
+  hasKeyIn,
   type JoinKey,
   type JoinKeys,
   joinKeysOf,
@@ -188,9 +191,9 @@ export class Matcher {
   *#evaluate(step: Step, rows: RowBlock, test: Test): Task<readonly number[]> {
     if (test.kind === 'exists') return yield* this.countFor(step, rows, test.join, 1)
     if (test.kind === 'where') {
-      // Each row is looked up again by its primary key, with the expression as the filter.
+      // Each row is looked up again by its primary key, with the condition as the filter.
       const key = [{ field: this.#reader.tableOf(step).key.id }]
-      const filter = { ...step.filter, expression: test.expression }
+      const filter = { ...step.filter, expression: expressionOf(test.condition) }
       return yield* this.countFor(
         step,
         rows,
@@ -211,37 +214,37 @@ export class Matcher {
 
   /** Moves the tests that few related rows match into the step's filter. */
   *#rewrite(step: Step): Task<Rewritten> {
-    const terms = new FilterTerms(this.#reader.tableOf(step), step.filter)
-    const rewritten: string[] = []
+    const table = this.#reader.tableOf(step)
+    let { filter } = step
     const tests: Test[] = []
     for (const test of step.tests) {
-      const term = yield* this.#termOf([test], terms)
-      if (term === null) tests.push(test)
-      else rewritten.push(term)
+      const condition = yield* this.#conditionOf(table, [test])
+      if (condition === null) tests.push(test)
+      else filter = restricted(filter, condition)
     }
-    return { filter: rewritten.length === 0 ? step.filter : terms.filterWith(rewritten), tests }
+    return { filter, tests }
   }
 
-  /** The term of a filter that equals the conjunction of `tests`, or null if one of them cannot be rewritten. */
-  *#termOf(tests: readonly Test[], terms: FilterTerms): Task<string | null> {
-    const parts: string[] = []
+  /** The condition that equals the conjunction of `tests`, or null if one of them cannot be rewritten. */
+  *#conditionOf(table: TableLayout, tests: readonly Test[]): Task<Syntax | null> {
+    const parts: Syntax[] = []
     for (const test of tests) {
-      if (test.kind === 'where') parts.push(test.expression)
+      if (test.kind === 'where') parts.push(test.condition)
       else if (test.kind === 'exists') {
         const keys = yield* this.#listKeys(test.join)
         if (keys === null) return null
-        parts.push(terms.keyIn(test.join.from, keys))
+        parts.push(hasKeyIn(table, test.join.from, keys))
       } else {
-        const branches: string[] = []
+        const branches: Syntax[] = []
         for (const branch of test.kind === 'or' ? test.branches : [test.tests]) {
-          const term = yield* this.#termOf(branch, terms)
-          if (term === null) return null
-          branches.push(term)
+          const condition = yield* this.#conditionOf(table, branch)
+          if (condition === null) return null
+          branches.push(condition)
         }
-        parts.push(test.kind === 'or' ? `(${branches.join(' or ')})` : terms.not(branches.join()))
+        parts.push(test.kind === 'or' ? anyOf(branches) : complement(allOf(branches)))
       }
     }
-    return parts.length === 0 ? 'true' : parts.join(' and ')
+    return allOf(parts)
   }
 
   /** The keys of all matches of a join. Null if they are too many for one filter. */

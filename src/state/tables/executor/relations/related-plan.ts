@@ -5,6 +5,7 @@
 
 import type { ShardValues } from '../../columns/sharding.ts'
 import type { OrderKey } from '../../filter/row-order.ts'
+import type { Syntax } from '../../filter/syntax/syntax.ts'
 import type { Key } from '../../values/cells.ts'
 import type { Aggregation } from '../../view/group-table.ts'
 import type { Compared, RowFilter } from '../row-selection.ts'
@@ -37,7 +38,7 @@ export type TenantGuard = { readonly parents: Join; readonly message: string }
 /** The templates of an `expression` have their values in the filter of the test's step. */
 export type Test =
   | { readonly kind: 'exists'; readonly join: Join }
-  | { readonly kind: 'where'; readonly expression: string }
+  | { readonly kind: 'where'; readonly condition: Syntax }
   | { readonly kind: 'not'; readonly tests: readonly Test[] }
   | { readonly kind: 'or'; readonly branches: readonly (readonly Test[])[] }
 

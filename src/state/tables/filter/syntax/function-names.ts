@@ -12,8 +12,12 @@ export type FunctionName =
   | 'random_sample'
   | 'text_match'
   | 'phrase_match'
-  | '$not'
-  | '$caseless'
+  // Only a built tree calls these (build-syntax.ts).
+  | 'not'
+  | 'caseless'
+
+/** A gateway of release 0.12.0 sends a `where` to its peers as text. With this template, the text may call `$not` and `$caseless`. */
+export const RELEASE_12_TEMPLATE = '$where'
 
 /** Milvus treats the `array_` and `json_` prefixes as synonyms for any field type. */
 const FUNCTIONS: ReadonlyMap<string, FunctionName> = new Map([
@@ -31,9 +35,10 @@ const FUNCTIONS: ReadonlyMap<string, FunctionName> = new Map([
 
 const UNSUPPORTED = /^(text_match_fuzzy|element_filter|match_\w+|bloom_\w+|st_\w+)$/
 
-/** Function names are case-insensitive. `isLowered` admits the internal functions of the library's `where` option. */
-export function functionNamed(written: string, at: number, isLowered: boolean): FunctionName {
-  if (isLowered && (written === '$not' || written === '$caseless')) return written
+/** Function names are case-insensitive. */
+export function functionNamed(written: string, at: number, isFromRelease12: boolean): FunctionName {
+  if (isFromRelease12 && (written === '$not' || written === '$caseless'))
+    return written.slice(1) as FunctionName
   const name = written.toLowerCase()
   const known = FUNCTIONS.get(name)
   if (known !== undefined) return known

@@ -24,7 +24,7 @@ import {
 import { addInterval, negateInterval, parseInterval } from '../time/interval.ts'
 import { parseInstant } from '../time/parse-instant.ts'
 import { assertFitsInt64, foldArithmetic, foldSign, makeConstant } from './fold-constants.ts'
-import { functionNamed } from './function-names.ts'
+import { functionNamed, RELEASE_12_TEMPLATE } from './function-names.ts'
 import { TokenReader } from './read-tokens.ts'
 import type { ArithmeticOperator, ComparisonOperator, Constant, List, Name, Syntax } from './syntax.ts'
 
@@ -35,8 +35,6 @@ type Templates = ReadonlyMap<string, TemplateValue>
 /** The gateway passes the request's time zone and a sampling seed with the template values, under these names. */
 export const TIME_ZONE_TEMPLATE = '$timezone'
 export const SEED_TEMPLATE = '$seed'
-/** Present if the filter was lowered from a `where` object and calls internal functions. */
-export const WHERE_TEMPLATE = '$where'
 
 const ARITHMETIC: Readonly<Record<string, number>> = {
   '|': 4,
@@ -367,7 +365,7 @@ class Parser {
   }
 
   #parseCall(written: string, at: number): Syntax {
-    const name = functionNamed(written, at, this.#templates.has(WHERE_TEMPLATE))
+    const name = functionNamed(written, at, this.#templates.has(RELEASE_12_TEMPLATE))
     this.#token.advance()
     const operands: Syntax[] = []
     while (!this.#token.isSymbol(')')) {

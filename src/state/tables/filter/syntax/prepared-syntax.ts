@@ -2,13 +2,13 @@
  * Parses a filter with templates once, and binds the values of each call into its tree. A tree does not depend on a schema, so
  * all tables share the cache. The result, or the error, always equals that of `parseSyntax`.
  */
+import { RELEASE_12_TEMPLATE } from './function-names.ts'
 import {
   parseSyntax,
   type TemplateValue,
   TIME_ZONE_TEMPLATE,
   templateNode,
   templateSize,
-  WHERE_TEMPLATE,
 } from './parse-syntax.ts'
 import type { Constant, List, Syntax } from './syntax.ts'
 
@@ -17,19 +17,18 @@ const TEXT_CHARS_MAX = 1_024
 /** Larger values are parsed with their filter, because the parser enforces the limits on their total size. */
 const VALUES_SIZE_MAX = 4_096
 
-export type Prepared = {
+type Prepared = {
   readonly syntax: Syntax
   /** The name of the template behind each node, in the order of the text. */
   readonly uses: ReadonlyMap<Syntax, string>
 }
 
-/** Only the text of a `where` may call internal functions, so it has its own cache. */
-const [writtenFilters, whereFilters] = [new Map<string, Prepared>(), new Map<string, Prepared>()]
+const filters = new Map<string, Prepared>()
 
 export function preparedSyntax(text: string, templates: ReadonlyMap<string, TemplateValue>): Syntax | null {
-  if (templates.size === 0 || text.length > TEXT_CHARS_MAX || templates.has(TIME_ZONE_TEMPLATE))
+  const changesSyntax = templates.has(TIME_ZONE_TEMPLATE) || templates.has(RELEASE_12_TEMPLATE)
+  if (templates.size === 0 || text.length > TEXT_CHARS_MAX || changesSyntax)
     return parseSyntax(text, templates)
-  const filters = templates.has(WHERE_TEMPLATE) ? whereFilters : writtenFilters
   const known = filters.get(text)
   const bound = known === undefined ? null : bind(known, templates)
   if (bound !== null) return bound
@@ -40,11 +39,6 @@ export function preparedSyntax(text: string, templates: ReadonlyMap<string, Temp
     filters.set(text, { syntax, uses })
   }
   return syntax
-}
-
-/** The cached tree of a filter that has been parsed with templates, and calls no internal function. No template is folded in it. */
-export function cachedSyntax(text: string): Prepared | undefined {
-  return writtenFilters.get(text)
 }
 
 /** False if the parser folded a template into another constant, as in `{low} + 1` or `[{a}, {b}]`. */

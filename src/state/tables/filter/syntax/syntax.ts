@@ -1,5 +1,5 @@
 /**
- * The syntax tree that the parser passes to the compiler. Constants are already folded, and names are not yet
+ * The syntax tree that the parser or build-syntax.ts passes to the compiler. Constants are already folded, and names are not yet
  * resolved. `at` is a node's position in the text, for error messages.
  */
 
