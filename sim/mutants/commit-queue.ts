@@ -279,6 +279,12 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
     'others.some(isOtherShard)',
     'false',
   ],
+  'view-takes-refused-rows': [
+    rounds('a view has the rows of the applied records'),
+    'src/server/views/proposed-batches.ts',
+    'kept.bytes === bytes',
+    'kept.bytes.length === bytes.length',
+  ],
   'cold-delete-shares-frame': [
     bystanders('a delete by key'),
     `${COMMITS}/commit-frame.ts`,

@@ -11,7 +11,6 @@
  */
 
 import assert from 'node:assert/strict'
-import { Buffer } from 'node:buffer'
 import { randomInt } from 'node:crypto'
 import { linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { availableParallelism, cpus, loadavg } from 'node:os'
@@ -19,7 +18,6 @@ import { join } from 'node:path'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads'
 import { READ_PLANNER } from '../api/operations/reads/plan-read.ts'
-import type { ByteString } from '../base/bytes.ts'
 import { UNLEASED_BYTES_MAX } from '../base/memory-plan.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
 import { pinDirectory, verifyFiles } from '../env-node/files/file-identity.ts'
@@ -36,7 +34,6 @@ import { SpillFiles } from '../server/views/spill-files.ts'
 import { isSpillFile } from '../server/views/vector-indexes/index-file-name.ts'
 import { SegmentIndexes } from '../server/views/vector-indexes/segment-indexes.ts'
 import { type Read, ViewHost } from '../server/views/view-host.ts'
-import { extractBatch } from '../state/tables/columns/record-batch.ts'
 import { rowsBytes } from '../state/tables/columns/rows-codec.ts'
 import type { Task } from '../state/tables/common/task.ts'
 import { setNativePass } from '../state/tables/distance/region.ts'
@@ -267,10 +264,11 @@ function reply(number: number, value: unknown): void {
   else answers.push({ number, value })
 }
 
-/** Gives a running compaction time in proportion to the writes, which could otherwise outpace it. */
-function apply(shard: ByteString, batches: readonly Uint8Array[]): void {
+/** Applies a write, and gives a running compaction time in proportion to it. The writes could otherwise outpace the compaction. */
+function apply(write: Extract<ToViewsThread, { readonly call: 'apply' | 'append' }>): void {
   const beganMs = performance.now()
-  host.apply(shard, unshared(batches))
+  if (write.call === 'apply') host.apply(write.shard, unshared(write.batches))
+  else host.append(write.shard, write.sequence, write.record)
   const endedMs = performance.now()
   owedMs = Math.min(OWED_MS_MAX, owedMs + COMPACTION_PACE * (endedMs - beganMs))
   while (performance.now() - endedMs < owedMs) if (!host.maintenance.stepTask()) owedMs = 0
@@ -398,11 +396,8 @@ function perform(message: Exclude<ToViewsThread, Question>): unknown {
     case 'change':
       return host.change(message.shard, message.definition)
     case 'apply':
-      return apply(message.shard, message.batches)
     case 'append':
-      return apply(message.shard, [
-        extractBatch(message.sequence, message.record, (length) => Buffer.allocUnsafe(length)),
-      ])
+      return apply(message)
     case 'finishLoad':
       return host.finishLoad(message.shard)
     case 'survey':

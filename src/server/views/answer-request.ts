@@ -23,6 +23,7 @@ import type { ShardView } from '../../state/tables/view/shard-view.ts'
 import { aggregateRows } from './aggregate-rows.ts'
 import { countGroups } from './count-groups.ts'
 import type { KnownFilters } from './known-filters.ts'
+import type { ProposedBatches } from './proposed-batches.ts'
 import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
 import {
   PARTITION_FIELD,
@@ -40,6 +41,7 @@ export type Hosted = {
   schema: Schema
   definition: ShardDefinition
   readonly filters: KnownFilters
+  readonly proposed: ProposedBatches
 }
 
 export type Prepared = { readonly allowed: SearchRequest['allowed']; readonly proposer: Proposer }

@@ -2,7 +2,6 @@
 
 import type { ByteString } from '../../base/bytes.ts'
 import type { CancelSignal } from '../../base/cancellation.ts'
-import { extractBatch } from '../../state/tables/columns/record-batch.ts'
 import type { DirectAccess } from './direct-reads.ts'
 import type { ShardSelection, ShardStatus } from './shard-status.ts'
 import type { RebuildRequest } from './vector-indexes/rebuild-gate.ts'
@@ -70,7 +69,7 @@ export function createLocalViews(
     open: (shard, definition) => host.open(shard, definition),
     change: (shard, definition) => host.change(shard, definition),
     apply: (shard, batches) => host.apply(shard, batches),
-    append: (shard, sequence, record) => host.apply(shard, [extractBatch(sequence, record)]),
+    append: (shard, sequence, record) => host.append(shard, sequence, record),
     survey: async (shard, batches) => host.survey(shard, batches),
     measureMemory: async ({ shouldCompact }) => {
       if (shouldCompact) host.reclaimMemory(Number.POSITIVE_INFINITY)

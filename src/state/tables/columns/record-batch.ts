@@ -44,6 +44,8 @@ const HEADER_BYTES = 16
 const PREFIX_BYTES = 16
 /** The size of the sequence number that `extractBatch` puts before a stored record. */
 export const SEQUENCE_BYTES = 8
+/** The size of the timestamp that precedes the batch in a stored record. */
+export const TIME_BYTES = 8
 /** The length prefix of each nested batch. */
 const LENGTH_BYTES = 8
 export const BATCH_BYTES: number = 256 * 1024
@@ -125,13 +127,9 @@ function split(rows: Rows): readonly Rows[] {
   return splits.flatMap((part) => (part.count > 1 && rowsBytes(part) > 4 * BATCH_BYTES ? split(part) : part))
 }
 
-/** Copies the sequence number and the record into a buffer. By default it is a new one, which can be transferred to another thread. */
-export function extractBatch(
-  sequence: number,
-  record: ByteString,
-  allocate = (length: number): Buffer<ArrayBuffer> => Buffer.from(new ArrayBuffer(length)),
-): Uint8Array<ArrayBuffer> {
-  const bytes = allocate(SEQUENCE_BYTES + record.length)
+/** Copies the sequence number and the record into a new buffer, which can be transferred to another thread. */
+export function extractBatch(sequence: number, record: ByteString): Uint8Array<ArrayBuffer> {
+  const bytes = Buffer.from(new ArrayBuffer(SEQUENCE_BYTES + record.length))
   bytes.writeBigUInt64BE(BigInt(sequence))
   bytes.latin1Write(record, SEQUENCE_BYTES, record.length)
   return new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length)
@@ -140,7 +138,7 @@ export function extractBatch(
 /** Decodes a stored record. A small one is copied into the buffer pool, because a new buffer would cost more than the decoding. */
 export function decodeRecord(record: ByteString): Omit<StoredBatch, 'sequence'> {
   const bytes = Buffer.from(record, 'latin1')
-  return { time: bytes.readBigUInt64BE(0), batch: decodeRecordBatch(bytes.subarray(8)) }
+  return { time: bytes.readBigUInt64BE(0), batch: decodeRecordBatch(bytes.subarray(TIME_BYTES)) }
 }
 
 /** Decodes the output of `extractBatch`. The rows are views of `taken`. */

@@ -8,14 +8,14 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { createSimRandom, type SimRandom } from '../../../../sim/world/random.ts'
 import { ALL_FIELDS, arbitraryRows, makeField } from '../../../../test/support/tables/arbitrary-rows.ts'
-import { definitionOf, storedBatch } from '../../../../test/support/tables/hosted-shard.ts'
-import { type ByteString, bytesToBuffer } from '../../../base/bytes.ts'
+import { definitionOf } from '../../../../test/support/tables/hosted-shard.ts'
+import type { ByteString } from '../../../base/bytes.ts'
 import { ViewHost } from '../../../server/views/view-host.ts'
 import type { DeleteAction } from '../catalog/tables.ts'
-import { decodeRecordBatch } from '../columns/record-batch.ts'
 import { EncodedRows } from '../columns/rows-codec.ts'
 import { DataType, type Field, isDenseVector } from '../columns/schema.ts'
 import { finish } from '../common/task.ts'
+import { u64Bytes } from '../shard/shard-records.ts'
 import { type Cell, cellAt } from '../values/cells.ts'
 import { type RowBlock, toBlock, valuesIn } from '../values/row-block.ts'
 import { digestOf } from './digest.ts'
@@ -106,7 +106,11 @@ class Views {
   apply(commands: Commands): void {
     for (const [store, shard] of SHARDS.entries())
       for (const bytes of batchesIn(commands, store))
-        this.#host.apply(shard, [storedBatch(++this.#sequence, decodeRecordBatch(bytesToBuffer(bytes)))])
+        this.#host.append(shard, ++this.#sequence, u64Bytes(0) + bytes)
+  }
+
+  get heldBytes(): number {
+    return this.#host.memory.heldBytes
   }
 
   run(frames: readonly RoundFrame[], pending: Commands = [], holds: readonly Hold[] = []): RoundOutput {
@@ -338,6 +342,27 @@ test('a round equals its members run one by one, with a failure at every positio
   const seen = new Set<string>()
   for (let seed = 1; seed <= SEEDS; seed++) checkSeed(seed, seen)
   assert.deepEqual([...seen].sort(), ['done', 'foreignKeyViolation', 'stale', 'uniqueViolation'])
+})
+
+test('a view has the rows of the applied records, whatever its rounds have proposed', () => {
+  const write = (owner: number): Member => ({
+    ...memberOf([put(1, [1, owner, null, null])]),
+    isLinked: false,
+  })
+  const [leader, follower] = [new Views(TABLES), new Views(TABLES)]
+  const foreign = new Views(TABLES).try(write(1)).commands
+  const applyEverywhere = (commands: Commands): void => {
+    assert(leader.heldBytes > follower.heldBytes, 'the proposed batches count as memory')
+    for (const views of [leader, follower]) views.apply(commands)
+    assert.equal(leader.heldBytes, follower.heldBytes)
+    assert.deepEqual(leader.rows, follower.rows)
+  }
+  // Another queue takes the sequence of a command of the same size.
+  leader.try(write(2))
+  applyEverywhere(foreign)
+  // A refused command is followed by an accepted one.
+  leader.try(write(3))
+  applyEverywhere(leader.try(write(4)).commands)
 })
 
 test('a later command does not see the children that a cascade has deleted', () => {

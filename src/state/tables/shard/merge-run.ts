@@ -18,6 +18,7 @@ import {
   type PlainBatch,
   plainBatches,
   SECONDS_FIELD,
+  TIME_BYTES,
 } from '../columns/record-batch.ts'
 import { rowsBytes } from '../columns/rows-codec.ts'
 import { hasBit } from '../common/bitmap.ts'
@@ -39,8 +40,6 @@ export type MergeOrder = {
 
 /** A null `record` deletes the record. */
 export type Replacement = { readonly sequence: number; readonly record: ByteString | null }
-
-const TIME_BYTES = 8
 
 /** Returns only the records that change. */
 export function mergeRun(run: readonly SequencedRecord[], order: MergeOrder): readonly Replacement[] {
