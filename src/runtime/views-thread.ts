@@ -2,7 +2,8 @@
  * Main-thread proxy for the worker that holds table views, so that searches never block the event loop.
  * The worker starts when the first table is loaded. Waking the other thread is a significant part of a
  * search's cost, so requests go in batches: on the next tick to an idle worker, once per event loop iteration to a busy one.
- * A single short read goes at once, and may bypass the port in both directions (mailbox.ts, polled-reply.ts).
+ * Requests and new records bypass the port while the worker waits for them (mailbox.ts). A single short read or write goes at once,
+ * and its reply may bypass the port too (polled-reply.ts).
  *
  * Failure model: if the worker dies, pending requests fail with a temporary error and the shard feeds reload
  * their views.
@@ -32,6 +33,7 @@ import type { ShardDefinition, ViewReply, ViewRequest } from '../server/views/vi
 import { extractBatch } from '../state/tables/columns/record-batch.ts'
 import { CancellationFlags } from './cancellation-flags.ts'
 import { DirectChannel } from './direct-channel.ts'
+import type { Letter } from './mailbox.ts'
 import { PolledReply } from './polled-reply.ts'
 import { ReadSlots } from './read-slots.ts'
 import { SharedClock } from './shared-clock.ts'
@@ -78,17 +80,16 @@ export type ViewsThreadData = {
  * cancellation flag.
  */
 export type ToViewsThread =
-  | number
+  | Letter
   | ({ readonly shard: ByteString; readonly serial: number } & Change)
   | { readonly call: 'pin'; readonly id: string; readonly loading: readonly ByteString[] }
   | { readonly call: 'unpin'; readonly id: string }
   | { readonly call: 'stop' }
   | Question
-/** A message that changes a view. Direct reads wait for its `serial` (direct-channel.ts). */
+/** A message that changes a view, as `append` does. Direct reads wait for its `serial` (direct-channel.ts). */
 type Change =
   | { readonly call: 'open' | 'change'; readonly definition: ShardDefinition }
   | { readonly call: 'apply'; readonly batches: readonly Uint8Array[] }
-  | { readonly call: 'append'; readonly sequence: number; readonly record: ByteString }
   | { readonly call: 'close' }
 /** A request that the worker replies to. The reply repeats `number`, which for a read is also its cancellation flag. */
 type Question =
@@ -151,6 +152,8 @@ export class ThreadViews implements TableViews {
   readonly #flags = new CancellationFlags(QUESTIONS_MAX)
   readonly #slots = new ReadSlots()
   readonly #polled = new PolledReply()
+  /** Rounds take longer than reads, so their timeouts must not stop the polls for reads. */
+  readonly #polledRound = new PolledReply(this.#polled.buffer)
   #last = QUESTIONS_MAX
   /** The messages queued in this event loop turn. */
   #messages: ToViewsThread[] = []
@@ -288,10 +291,8 @@ export class ThreadViews implements TableViews {
         const message = isInSlot
           ? flag
           : ({ call: 'ask', number: flag, shard, request, sinceSeconds } as const)
-        // A handle batches its concurrent reads, except those of a snapshot. Any other that arrives alone need not wait for more.
-        const isLone =
-          request.kind === 'forwarded' && request.isBrief !== true && request.snapshot === undefined
-        this.#submit(flag, message, { resolve: (reply) => end(resolve, reply), reject: fail }, isLone)
+        const polled = !isLone(request) ? null : request.kind === 'round' ? this.#polledRound : this.#polled
+        this.#submit(flag, message, { resolve: (reply) => end(resolve, reply), reject: fail }, polled)
       }
       const flag = this.#flags.acquire()
       if (flag === null) this.#flags.nextFree().then(start).catch(reject)
@@ -351,18 +352,19 @@ export class ThreadViews implements TableViews {
     return new Promise((resolve, reject) => this.#submit(number, message, { resolve, reject }))
   }
 
-  #submit(number: number, message: Question | number, open: Open, isLone = false): void {
+  /** With `polled`, the request goes at once to an idle worker. */
+  #submit(number: number, message: Question | number, open: Open, polled: PolledReply | null = null): void {
     const isIdle = this.#open.size === 0
     this.#open.set(number, open)
-    if (!(isIdle && isLone) || this.#worker === null) return this.#post(message, isIdle)
+    if (!isIdle || polled === null || this.#worker === null) return this.#post(message, isIdle)
     this.#enqueue(message)
     const worker = this.#worker
-    const isPolled = this.#polled.expect(number)
+    const isPolled = polled.expect(number)
     this.#send()
     // Handle the other events of this iteration first. If they bring more requests, the node has no time to poll.
     if (isPolled)
       setImmediate(() => {
-        const isDelivered = this.#polled.collect(this.#open.size === 1 && this.#open.has(number))
+        const isDelivered = polled.collect(this.#open.size === 1 && this.#open.has(number))
         // If the worker has exited meanwhile, the read has failed, and another may have its slot.
         if (isDelivered && this.#worker === worker) this.#receive(number)
       })
@@ -399,9 +401,8 @@ export class ThreadViews implements TableViews {
     this.#isSendDue = false
     this.#deferredBytes = 0
     this.#channel.onSent()
-    const [first] = messages
-    if (first === undefined || this.#worker === null) return
-    if (messages.length === 1 && typeof first === 'number' && this.#channel.mailbox.offer(first)) return
+    if (messages.length === 0 || this.#worker === null) return
+    if (messages.every(isLetter) && this.#channel.mailbox.offer(messages)) return
     this.#worker.postMessage(messages, transfers)
     this.#channel.mailbox.onPosted()
   }
@@ -442,4 +443,15 @@ export class ThreadViews implements TableViews {
       reject(storageError('groupUnavailable', { message: 'the table is being reloaded' }))
     if (!this.#isClosing) for (const listener of this.#lostListeners) listener(cause)
   }
+}
+
+/** Whether the request is short and has no others to wait for. A handle batches its concurrent reads, except those of a snapshot. */
+function isLone(request: ViewRequest): boolean {
+  if (request.kind === 'round')
+    return request.round.frames.length === 1 && request.round.frames[0]?.members.length === 1
+  return request.kind === 'forwarded' && request.isBrief !== true && request.snapshot === undefined
+}
+
+function isLetter(message: ToViewsThread): message is Letter {
+  return typeof message === 'number' || message.call === 'append'
 }

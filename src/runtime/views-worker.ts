@@ -177,8 +177,8 @@ let answers: FromViewsThread[] = []
 let sentMs = 0
 let owedMs = 0
 let batchCopy = new Uint8Array(0)
-/** Whether the latest read was a forwarded one outside a batch. Its caller is likely to send another, within a snapshot or after it. */
-let wasSingleRead = false
+/** Whether the latest message had a request. Its caller is likely to send another soon. */
+let wasRequest = false
 /** Whether the latest reads came straight from the application. Its next ones follow so soon that polling for them pays. */
 let wasDirect = false
 let isMailboxDue = false
@@ -219,19 +219,20 @@ function startDirect(): void {
 }
 
 function scheduleMailbox(): void {
-  if (!(wasSingleRead || wasDirect) || isMailboxDue) return
+  if (!(wasRequest || wasDirect) || isMailboxDue) return
   isMailboxDue = true
   setImmediate(serveMailbox)
 }
 
-/** Answers the reads that closely follow a single read. Suspended tasks need the event loop, so it never blocks those. */
+/** Answers the requests that closely follow another. Suspended and new tasks need the event loop, so it never blocks those. */
 function serveMailbox(): void {
   isMailboxDue = false
   for (const untilMs = performance.now() + MAILBOX_MS; sentMs < untilMs;) {
-    if (!(wasSingleRead || wasDirect) || scheduler.suspendedCount > 0) return
-    const slot = mailbox.take(MAILBOX_MS, wasDirect ? directBackoff : undefined)
+    if (!(wasRequest || wasDirect) || scheduler.suspendedCount > 0) return
+    if (host.maintenance.isScheduled) break
+    const letters = mailbox.take(MAILBOX_MS, wasDirect ? directBackoff : undefined)
     const isRung = mailbox.takeRing()
-    if (slot !== null) handle([slot])
+    if (letters !== null) handle(letters)
     else if (isRung) startDirect()
     else return
   }
@@ -239,7 +240,7 @@ function serveMailbox(): void {
 }
 
 function handle(messages: readonly ToViewsThread[]): void {
-  wasSingleRead = false
+  wasRequest = false
   // A write does not end a series of direct reads: its caller is likely to read again.
   wasDirect &&= messages.every((message) => typeof message !== 'number' && 'serial' in message)
   sentMs = performance.now()
@@ -301,14 +302,13 @@ function* buildScalarIndexes(): Task<void> {
 function askBatch(messages: readonly ToViewsThread[], first: number): number {
   const reads: Read[] = []
   let queryCount = 0
+  wasRequest = true
   for (
     let next = messages[first];
     isQuestion(next) && queryCount < BATCH_QUERIES;
     next = messages[first + reads.length]
   ) {
-    const received = readOf(next)
-    wasSingleRead = received.request.kind === 'forwarded' && received.request.isBrief !== true
-    const read = host.resolve(received)
+    const read = host.resolve(readOf(next))
     reads.push(read)
     queryCount += read.request.kind === 'search' ? read.request.queryCount : 1
   }

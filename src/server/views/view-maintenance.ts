@@ -23,6 +23,11 @@ export class ViewMaintenance {
     this.#schedule = schedule
   }
 
+  /** There is work, whose steps have been passed to `schedule`. */
+  get isScheduled(): boolean {
+    return this.#isScheduled
+  }
+
   add(task: Task<void>): void {
     this.#tasks.push(task)
     this.#wake()
