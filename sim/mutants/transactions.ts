@@ -132,9 +132,9 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
   bug(
     'transactions-turn-never-expires',
     'a stuck callback loses its turn',
-    'src/library/transactions/transactions.ts',
-    'attemptMs), endTurn)',
-    'attemptMs), () => {})',
+    'src/library/transactions/turn-taker.ts',
+    'setTimer(leaseMs, () => this.release())',
+    'setTimer(leaseMs, () => {})',
   ),
   bug(
     'transactions-unawaited-work-dropped',

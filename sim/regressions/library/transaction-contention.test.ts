@@ -6,7 +6,7 @@ import { inspect } from 'node:util'
 import type { Database } from '../../../src/api/api.ts'
 import { increment } from '../../../src/api/increment.ts'
 import { and, eq, gt, gte, inArray, lt, lte, or, startsWith } from '../../../src/api/operators.ts'
-import { runConnected } from './connect-scenario.ts'
+import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 
 const node = { heartbeatMs: 200, electionTimeoutMs: 1_000 }
 const range = (length: number): number[] => Array.from({ length }, (_, at) => at)
@@ -74,6 +74,133 @@ for (const nodes of [1, 3])
       )
       assert.equal(Number(await first.keys.get('key0')) + Number(await first.keys.get('key1')), 80)
     }))
+
+const HOT = 0
+type Key = (id: number) => never
+
+/** Creates 1,000 accounts, and returns a transfer from the hot one, which counts its attempts. */
+async function createBank(db: Database, read: 'get' | 'getOne' | 'list' = 'get', isSharded = false) {
+  const schema = { bank: 'string', cents: 'integer' } as const
+  const accounts = await db.tables.create('accounts', {
+    schema,
+    ...(isSharded && { shardBy: 'bank' as const }),
+  })
+  await accounts.insert(range(1_000).map((id) => ({ id, bank: 'a', cents: 0 })))
+  const key = ((id) => (isSharded ? { bank: 'a', id } : id)) as Key
+  const counts = { attempts: 0, commits: 0 }
+  const transfer = async (handle: Database, to: number, pause?: () => Promise<unknown>): Promise<void> => {
+    await handle.transaction(async (tx) => {
+      counts.attempts += 1
+      const table = tx.table(accounts)
+      const [payer] =
+        read === 'getOne'
+          ? [await table.getOne({ id: HOT } as never)]
+          : await table.get(read === 'list' ? [key(HOT), key(to)] : [key(HOT)])
+      await pause?.()
+      await table.update([key(HOT)], { cents: (payer?.cents ?? Number.NaN) - 1 })
+      await table.update([key(to)], { cents: increment(1) })
+    })
+    counts.commits += 1
+  }
+  const balance = async (): Promise<unknown> => (await accounts.get([key(HOT)]))[0]?.cents
+  return { accounts, counts, transfer, balance }
+}
+
+function inLoops(
+  callers: number,
+  rounds: number,
+  run: (caller: number) => Promise<unknown>,
+): Promise<unknown> {
+  const loop = async (caller: number): Promise<void> => {
+    for (let round = 0; round < rounds; round++) await run(caller)
+  }
+  return Promise.all(range(callers).map(loop))
+}
+
+for (const [read, isSharded] of [
+  ['get', false],
+  ['list', false],
+  ['getOne', false],
+  ['get', true],
+] as const)
+  test(`transfers from a hot row need one attempt each (${read}${isSharded ? ', sharded' : ''})`, () =>
+    runConnected({ seed: 'hot', nodes: 1, node }, async ({ cluster: { random }, connect }) => {
+      const db = await connect()
+      const { counts, transfer, balance } = await createBank(db, read, isSharded)
+      await inLoops(64, 8, () => transfer(db, 1 + random.below(999)))
+      assert.equal(await balance(), -512)
+      // The callers start together, so each loses its first attempt before the handle knows of the conflict.
+      assert(counts.attempts <= 512 + 64 + 8, `512 commits took ${counts.attempts} attempts`)
+    }))
+
+/** Runs `script` while 16 callers transfer from the hot account. */
+function besideTransfers(
+  script: (
+    db: Database,
+    bank: Awaited<ReturnType<typeof createBank>>,
+    scenario: ConnectScenario,
+  ) => Promise<void>,
+): Promise<void> {
+  return runConnected({ seed: 'beside', nodes: 1, node }, async (scenario) => {
+    const db = await scenario.connect()
+    const bank = await createBank(db)
+    const stop = new AbortController()
+    const loop = async (caller: number): Promise<void> => {
+      while (!stop.signal.aborted) await bank.transfer(db, 1 + caller, () => scenario.wait(50))
+    }
+    const load = Promise.all(range(16).map(loop))
+    await scenario.wait(2_000)
+    await script(db, bank, scenario)
+    stop.abort()
+    await load
+    assert.equal(await bank.balance(), -bank.counts.commits)
+  })
+}
+
+test('a first attempt that hangs in its turn blocks a hot row only for its lease', () =>
+  besideTransfers(async (db, { counts, transfer }, { wait }) => {
+    const [hanging, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
+    const stuck = transfer(db, 100, () => (hanging.resolve(), resumed.promise))
+    await hanging.promise
+    const { commits } = counts
+    await wait(400)
+    assert.equal(counts.commits, commits, 'the callback has the turn')
+    await wait(600)
+    assert(counts.commits > commits, 'the others continue')
+    resumed.resolve()
+    await stuck
+  }))
+
+test('other code reads a hot row without a turn', () =>
+  besideTransfers(async (db, { accounts, counts }) => {
+    const { commits } = counts
+    await db.transaction((tx) => tx.table(accounts).get([HOT as never]))
+    assert(counts.commits <= commits + 1, `the reader waited for ${counts.commits - commits} writers`)
+  }))
+
+test('a signal and a deadline end the wait for a hot row', () =>
+  runConnected({ seed: 'impatient', nodes: 1, node }, async ({ cluster: { scheduler }, connect, wait }) => {
+    const db = await connect()
+    const rows = await db.tables.create('rows', { schema: { n: 'integer' } })
+    await rows.insert([{ id: HOT, n: 0 }])
+    const add = (options?: { deadlineMs?: number; signal?: AbortSignal }): Promise<unknown> =>
+      db.transaction(async (tx) => {
+        const { n } = await tx.table(rows).getOne({ id: HOT })
+        await wait(100)
+        await tx.table(rows).update([HOT], { n: n + 1 })
+      }, options)
+    const load = inLoops(16, 3, () => add())
+    await wait(1_000)
+    const [controller, startedMs] = [new AbortController(), scheduler.nowMs]
+    void wait(200).then(() => controller.abort(new Error('abandoned')))
+    await Promise.all([
+      assert.rejects(add({ signal: controller.signal }), /abandoned/),
+      assert.rejects(add({ deadlineMs: 200 }), { code: 'transactionConflict' }),
+    ])
+    assert(scheduler.nowMs - startedMs < 400, 'both end long before their turns')
+    await load
+    assert.equal((await rows.getOne({ id: HOT })).n, 48)
+  }))
 
 /** A filter, a row that it cannot match, and one that it matches. `extra` is in a collection without a schema. */
 const FILTERS: readonly (readonly [where: object, unrelated: object, matching: object])[] = [

@@ -22,6 +22,24 @@ function rowName(table: number, id: Id, shardValue: string | undefined): string 
   return `${table} ${id}${shardValue === undefined ? '' : ` ${shardValue}`}`
 }
 
+/** The ID of the table in the name of a row or filter. */
+export function tableOf(name: string): string {
+  return name.split(' ', 1)[0] as string
+}
+
+export function isFilterOn(name: string, table: string): boolean {
+  return name.startsWith(`${table} [`)
+}
+
+/** The names of the rows that a statement reads by ID, or else of its filter. */
+export function namesReadBy(
+  { statement, table, readIds }: Omit<RowAccess, 'writtenIds'>,
+  shardValue: string | undefined,
+): string[] {
+  const ids = readIds ?? (statement[0] === 'Query' ? [toWideJson(statement)] : [])
+  return ids.map((id) => rowName(table, id, shardValue))
+}
+
 /**
  * Adds a name for each accessed row and each query to `read` or `written`. `shardValue` is the attempt's tenant, if it
  * uses sharded tables.
@@ -32,13 +50,12 @@ export function addTouchedRows(
   shardValue: string | undefined,
 ): void {
   const readFields = new Set<string>()
-  for (const { statement, table, readIds, writtenIds } of accesses) {
-    const nameOf = (id: Id): string => rowName(table, id, shardValue)
-    for (const id of readIds ?? (statement[0] === 'Query' ? [toWideJson(statement)] : []))
-      read.add(nameOf(id))
+  for (const access of accesses) {
+    const { statement, table, readIds, writtenIds } = access
+    for (const name of namesReadBy(access, shardValue)) read.add(name)
     for (const field of fieldsReadBy(statement, readIds)) readFields.add(`${table} ${field}`)
     if (statement[0] !== 'Query' && !commutes(statement, (field) => readFields.has(`${table} ${field}`)))
-      for (const id of writtenIds) written.add(nameOf(id))
+      for (const id of writtenIds) written.add(rowName(table, id, shardValue))
   }
 }
 
