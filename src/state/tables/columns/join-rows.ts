@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { allocateLike } from '../common/allocate-like.ts'
 import { setBits } from '../common/bitmap.ts'
-import { type Column, hasValue, type Rows, type Validity } from './column.ts'
+import { type Column, hasValue, type Rows } from './column.ts'
 
 type Of<Kind extends Column['kind']> = Extract<Column, { readonly kind: Kind }>
 type Values = { readonly length: number; set(from: never, at: number): void }
@@ -14,23 +14,23 @@ export function joinRows(parts: readonly Rows[]): Rows {
   assert(first !== undefined, 'no rows to join')
   if (parts.length === 1) return first
   const columns = new Map<number, Column>()
-  for (const field of first.columns.keys())
-    columns.set(field, joinColumns(parts.map((part) => columnOf(part, field))))
+  for (const field of first.columns.keys()) {
+    const own = parts.map((part) => part.columns.get(field) ?? assert.fail(`the rows lack field ${field}`))
+    columns.set(field, joinColumns(own))
+  }
   return { count: parts.reduce((sum, { count }) => sum + count, 0), columns }
 }
 
-function columnOf({ columns }: Rows, field: number): Column {
-  return columns.get(field) ?? assert.fail(`the rows lack field ${field}`)
-}
-
 export function joinColumns(parts: readonly Column[]): Column {
-  const [first] = parts
-  assert(
-    first !== undefined && parts.every(({ kind }) => kind === first.kind),
-    'joined columns must be of the same kind',
-  )
-  const length = parts.reduce((sum, part) => sum + part.length, 0)
-  const validity = joinValidity(parts, length)
+  const first = parts[0] ?? assert.fail('no columns to join')
+  let length = 0
+  let hasNulls = false
+  for (const part of parts) {
+    if (part.kind !== first.kind) assert.fail('joined columns must be of the same kind')
+    length += part.length
+    hasNulls ||= part.validity !== null
+  }
+  const validity = hasNulls ? joinValidity(parts, length) : null
   switch (first.kind) {
     case 'texts': {
       const texts = parts as readonly Of<'texts'>[]
@@ -65,10 +65,9 @@ export function joinColumns(parts: readonly Column[]): Column {
 }
 
 function joinValues<Type extends Values>(parts: readonly Type[]): Type {
-  const joined = allocateLike(
-    parts[0] as Type,
-    parts.reduce((sum, { length }) => sum + length, 0),
-  )
+  let length = 0
+  for (const part of parts) length += part.length
+  const joined = allocateLike(parts[0] as Type, length)
   let at = 0
   for (const part of parts) {
     // The columns are of the same kind, so the arrays have the same type.
@@ -90,8 +89,7 @@ function joinOffsets(parts: readonly Of<'texts' | 'lists'>[], length: number): I
   return joined
 }
 
-function joinValidity(parts: readonly Column[], length: number): Validity {
-  if (parts.every(({ validity }) => validity === null)) return null
+function joinValidity(parts: readonly Column[], length: number): Uint8Array {
   const joined = new Uint8Array(Math.ceil(length / 8))
   let at = 0
   for (const { validity, length: rows } of parts) {

@@ -70,11 +70,11 @@ export function encodeRecordBatch(batch: RecordBatch | EncodedBatch): ByteString
   if (batch.kind === 'several') return encodeSeveral(batch.batches)
   const rows = batch.kind === 'rows' || batch.kind === 'deletion' ? batch.rows : EMPTY_ROWS
   const length = HEADER_BYTES + rowsBytes(rows)
-  const bytes = length <= scratch.length ? scratch.subarray(0, length).fill(0) : Buffer.alloc(length)
+  const bytes = length <= scratch.length ? scratch.fill(0, 0, length) : Buffer.alloc(length)
   bytes[0] = Kind[batch.kind]
   bytes.writeBigUInt64LE(BigInt(detailOf(batch)), 8)
-  writeRows(rows, bytes, HEADER_BYTES)
-  return bufferToBytes(bytes)
+  writeRows(rows, bytes, HEADER_BYTES, length)
+  return bytes.latin1Slice(0, length)
 }
 
 function detailOf(batch: PlainBatch): number {
@@ -138,7 +138,7 @@ export function extractBatch(sequence: number, record: ByteString): Uint8Array<A
 /** Decodes a stored record. A small one is copied into the buffer pool, because a new buffer would cost more than the decoding. */
 export function decodeRecord(record: ByteString): Omit<StoredBatch, 'sequence'> {
   const bytes = Buffer.from(record, 'latin1')
-  return { time: bytes.readBigUInt64BE(0), batch: decodeRecordBatch(bytes.subarray(TIME_BYTES)) }
+  return { time: bytes.readBigUInt64BE(0), batch: decodeRecordBatch(bytes, TIME_BYTES) }
 }
 
 /** Decodes the output of `extractBatch`. The rows are views of `taken`. */
@@ -146,29 +146,29 @@ export function decodeStoredBatch(taken: Uint8Array): StoredBatch {
   const bytes = Buffer.from(taken.buffer, taken.byteOffset, taken.length)
   const sequence = Number(bytes.readBigUInt64BE(0))
   const time = bytes.readBigUInt64BE(8)
-  return { sequence, time, batch: decodeRecordBatch(bytes.subarray(PREFIX_BYTES)) }
+  return { sequence, time, batch: decodeRecordBatch(bytes, PREFIX_BYTES) }
 }
 
-export function decodeRecordBatch(bytes: Buffer): RecordBatch {
-  if (bytes[0] !== Kind.several) return decodePlain(bytes)
+export function decodeRecordBatch(bytes: Buffer, start = 0): RecordBatch {
+  if (bytes[start] !== Kind.several) return decodePlain(bytes, start, bytes.length)
   const batches: PlainBatch[] = []
-  let at = HEADER_BYTES
-  for (let left = bytes.readBigUInt64LE(8); left > 0n; left--) {
+  let at = start + HEADER_BYTES
+  for (let left = bytes.readBigUInt64LE(start + 8); left > 0n; left--) {
     const end = at + LENGTH_BYTES + Number(bytes.readBigUInt64LE(at))
-    batches.push(decodePlain(bytes.subarray(at + LENGTH_BYTES, end)))
+    batches.push(decodePlain(bytes, at + LENGTH_BYTES, end))
     at = end
   }
   assert(at === bytes.length, 'nested batches must fill their record exactly')
   return { kind: 'several', batches }
 }
 
-function decodePlain(bytes: Buffer): PlainBatch {
-  assert(bytes.length >= HEADER_BYTES, 'the record batch is shorter than its header')
-  const detail = Number(bytes.readBigUInt64LE(8))
-  const kind = bytes[0]
+function decodePlain(bytes: Buffer, start: number, end: number): PlainBatch {
+  assert(start + HEADER_BYTES <= Math.min(end, bytes.length), 'the record batch is shorter than its header')
+  const detail = Number(bytes.readBigUInt64LE(start + 8))
+  const kind = bytes[start]
   if (kind === Kind.droppedPartition) return { kind: 'droppedPartition', partition: detail }
   if (kind === Kind.expiry) return { kind: 'expiry', beforeSeconds: detail }
-  const rows = decodeRows(bytes.subarray(HEADER_BYTES))
+  const rows = decodeRows(bytes, start + HEADER_BYTES, end)
   if (kind === Kind.rows) return { kind: 'rows', partition: detail, rows }
   if (kind === Kind.deletion) return { kind: 'deletion', rows }
   throw new MalformedBytes(`unknown record batch kind ${kind}`)

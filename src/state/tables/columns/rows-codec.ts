@@ -35,13 +35,14 @@ export function rowsBytes({ columns }: Rows): number {
   return bytes
 }
 
+/** `target` must have exactly `rowsBytes` zeroed bytes. */
 export function encodeRows(rows: Rows, target: Uint8Array = new Uint8Array(rowsBytes(rows))): Uint8Array {
-  writeRows(rows, target, 0)
+  writeRows(rows, target, 0, target.length)
   return target
 }
 
-/** Writes at `start`, a multiple of 8. `target` must have `rowsBytes` zeroed bytes there. */
-export function writeRows(rows: Rows, target: Uint8Array, start: number): void {
+/** Fills the zeroed bytes of `target` from `start`, a multiple of 8, to `end`. Their number must be `rowsBytes`. */
+export function writeRows(rows: Rows, target: Uint8Array, start: number, end: number): void {
   assert(start % ALIGNMENT === 0)
   setU32(target, start, rows.count)
   setU32(target, start + 4, rows.columns.size)
@@ -51,23 +52,14 @@ export function writeRows(rows: Rows, target: Uint8Array, start: number): void {
     setU32(target, at, field)
     at = writeColumn(column, target, at + FIELD_HEADER_BYTES)
   }
-  assert(at === start + rowsBytes(rows) && at <= target.length)
+  assert(at === end && at <= target.length)
 }
 
 /** The columns are views of `bytes`, which must not be modified afterwards. */
-export function decodeRows(bytes: Uint8Array): Rows {
-  const reader = new RowsReader(bytes.byteOffset % ALIGNMENT === 0 ? bytes : new Uint8Array(bytes))
-  const count = reader.u32()
-  const columns = new Map<number, Column>()
-  for (let left = reader.u32(); left > 0; left--) {
-    const field = reader.u32()
-    reader.u32()
-    const column = reader.column()
-    if (column.length !== count)
-      throw new MalformedBytes(`field ${field} has ${column.length} of ${count} rows`)
-    columns.set(field, column)
-  }
-  return { count, columns }
+export function decodeRows(bytes: Uint8Array, start = 0, end: number = bytes.length): Rows {
+  if ((bytes.byteOffset + start) % ALIGNMENT !== 0)
+    return decodeRows(new Uint8Array(bytes.subarray(start, end)))
+  return new RowsReader(bytes, start, end).rows()
 }
 
 /** Decoded rows that keep their encoding, so that they can be forwarded without a copy. */
@@ -160,40 +152,64 @@ class RowsReader {
   readonly #bytes: Uint8Array
   readonly #buffer: ArrayBufferLike
   readonly #byteOffset: number
-  #at = 0
+  readonly #end: number
+  #at: number
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, start: number, end: number) {
     this.#bytes = bytes
     this.#buffer = bytes.buffer
     this.#byteOffset = bytes.byteOffset
+    this.#at = start
+    this.#end = Math.min(end, bytes.length)
   }
 
-  u32(): number {
-    return u32At(this.#bytes, this.#take(4))
+  rows(): Rows {
+    const header = this.#take(ROWS_HEADER_BYTES)
+    const count = u32At(this.#bytes, header)
+    const columns = new Map<number, Column>()
+    for (let left = u32At(this.#bytes, header + 4); left > 0; left--) {
+      const at = this.#take(FIELD_HEADER_BYTES + COLUMN_HEADER_BYTES)
+      const field = u32At(this.#bytes, at)
+      const column = this.#column(at + FIELD_HEADER_BYTES, false)
+      if (column.length !== count)
+        throw new MalformedBytes(`field ${field} has ${column.length} of ${count} rows`)
+      columns.set(field, column)
+    }
+    return { count, columns }
   }
 
-  column(isItems: boolean = false): Column {
-    const at = this.#take(COLUMN_HEADER_BYTES)
+  /** `at` is the offset of the column's header, which has been consumed. */
+  #column(at: number, isItems: boolean): Column {
     const tag = this.#bytes[at] as number
-    const width = u32At(this.#bytes, at + 4)
     const length = u32At(this.#bytes, at + 8)
-    const bytes = u32At(this.#bytes, at + 12)
-    const validity = this.#bytes[at + 1] === 0 ? null : this.#raw(Math.ceil(length / 8))
+    const validity = this.#bytes[at + 1] === 0 ? null : this.#typed(Uint8Array, Math.ceil(length / 8))
     switch (tag) {
       case Tag.booleans:
-        return { kind: 'booleans', length, validity, values: this.#raw(bytes) }
+        return { kind: 'booleans', length, validity, values: this.#valueBytes(at) }
       case Tag.longs:
         return { kind: 'longs', length, validity, values: this.#typed(BigInt64Array, length) }
       case Tag.vectors:
-        return { kind: 'vectors', length, validity, width, values: this.#raw(bytes) }
+        return {
+          kind: 'vectors',
+          length,
+          validity,
+          width: u32At(this.#bytes, at + 4),
+          values: this.#valueBytes(at),
+        }
       case Tag.texts: {
         const offsets = this.#typed(Int32Array, length + 1)
-        return { kind: 'texts', length, validity, offsets, values: this.#raw(bytes) }
+        return { kind: 'texts', length, validity, offsets, values: this.#valueBytes(at) }
       }
       case Tag.lists: {
         if (isItems) throw new MalformedBytes('a list column whose items are lists')
         const offsets = this.#typed(Int32Array, length + 1)
-        return { kind: 'lists', length, validity, offsets, items: this.column(true) }
+        return {
+          kind: 'lists',
+          length,
+          validity,
+          offsets,
+          items: this.#column(this.#take(COLUMN_HEADER_BYTES), true),
+        }
       }
       default:
         return { kind: 'numbers', length, validity, values: this.#numbers(tag, length) }
@@ -221,18 +237,20 @@ class RowsReader {
     type: { new (buffer: ArrayBufferLike, at: number, length: number): Values; BYTES_PER_ELEMENT: number },
     length: number,
   ): Values {
-    const at = this.#take(alignedTo8(length * type.BYTES_PER_ELEMENT))
+    const at = this.#take(length * type.BYTES_PER_ELEMENT)
     return new type(this.#buffer, this.#byteOffset + at, length)
   }
 
-  #raw(length: number): Uint8Array {
-    return new Uint8Array(this.#buffer, this.#byteOffset + this.#take(alignedTo8(length)), length)
+  /** The values of the column whose header is at `at`, as bytes. */
+  #valueBytes(at: number): Uint8Array {
+    return this.#typed(Uint8Array, u32At(this.#bytes, at + 12))
   }
 
+  /** Consumes `length` bytes and their padding, and returns their offset. */
   #take(length: number): number {
     const at = this.#at
-    if (at + length > this.#bytes.length) throw new MalformedBytes(`rows end within ${length} bytes at ${at}`)
-    this.#at = at + length
+    this.#at += Math.ceil(length / ALIGNMENT) * ALIGNMENT
+    if (this.#at > this.#end) throw new MalformedBytes(`rows end within ${length} bytes at ${at}`)
     return at
   }
 }

@@ -44,7 +44,7 @@ function* batchesOfVersions({ table, store, own, writeCount }: Draft): Task<Reco
   for (const { rows } of runs) bytes += blockBytes(rows)
   yield* store.admit(bytes)
   if (isLarge) yield
-  return runs.flatMap((run) => batchesOfRun(table, run))
+  return runs.flatMap((run) => batchesOfRun(table, run, bytes))
 }
 
 /** The rows and tombstones that the draft would store. */
@@ -101,10 +101,11 @@ function splitBulk(rows: readonly RowVersion[]): readonly (readonly RowVersion[]
 function batchesOfRun(
   { schema, partitions }: TableLayout,
   { partition, rows: block }: Run,
+  totalBytes: number,
 ): readonly RecordBatch[] {
   const all = toRows(schema, block)
   if (partition === TOMBSTONE) return deletionsOf(all)
-  checkRowSizes(schema, all)
+  checkRowSizes(schema, all, totalBytes)
   const rows = storedRows(schema, all)
   const key = schema.fields.find(({ isPartitionKey }) => isPartitionKey)
   if (key === undefined) return batchesOf(rows, partition)

@@ -1,7 +1,6 @@
 /** The size limit of one row. A larger row would not fit into a Milvus request, so its export could not be imported. */
 
 import type { Rows } from '../columns/column.ts'
-import { rowsBytes } from '../columns/rows-codec.ts'
 import { DataType, type Schema } from '../columns/schema.ts'
 import { RequestError } from '../refusals/request-error.ts'
 
@@ -11,8 +10,9 @@ const BASE64_FACTOR = 4 / 3
 /** Milvus' Text has no limit besides that of its request. */
 const LIMITED_TYPES: readonly DataType[] = [DataType.varChar, DataType.json, DataType.bytes]
 
-export function checkRowSizes({ fields }: Schema, rows: Rows): void {
-  if (rowsBytes(rows) * BASE64_FACTOR <= ROW_BYTES_MAX) return
+/** `totalBytes` is at least the size of all texts and byte strings of the rows. */
+export function checkRowSizes({ fields }: Schema, rows: Rows, totalBytes: number): void {
+  if (totalBytes * BASE64_FACTOR <= ROW_BYTES_MAX) return
   for (let row = 0; row < rows.count; row++) {
     let bytes = 0
     for (const { id, type } of fields) {

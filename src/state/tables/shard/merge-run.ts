@@ -87,13 +87,13 @@ function contentOf(source: SequencedRecord, order: MergeOrder, first: number): C
     else if (part.kind === 'deletion') deleted.push(part.rows)
     else if (part.kind === 'expiry') expiredSeconds = Math.max(expiredSeconds, part.beforeSeconds)
     else {
-      const columns = new Map(part.rows.columns)
-      for (const id of order.droppedFields ?? []) if (columns.delete(id)) hasGarbage = true
-      const { living, dead } = divide({ count: part.rows.count, columns }, order.living, first + rowCount)
-      rowCount += part.rows.count
-      if (living.count > 0) rows.push({ partition: part.partition, rows: withSeconds(living, time) })
-      if (dead !== null) deleted.push(keysOf(dead, order.keyField))
-      hasGarbage ||= dead !== null
+      const { columns, count } = part.rows
+      const { living, dead } = divide(count, order.living, first + rowCount)
+      rowCount += count
+      if (living.length > 0)
+        rows.push({ partition: part.partition, rows: keptRows(part.rows, living, order, time) })
+      if (dead.length > 0) deleted.push(rowsAt(keysOf(part.rows, order.keyField), dead))
+      hasGarbage ||= dead.length > 0 || order.droppedFields?.some((id) => columns.has(id)) === true
     }
   }
   hasGarbage ||= !order.keepsDeletions && deleted.length + dropped.length + expiredSeconds > 0
@@ -101,39 +101,46 @@ function contentOf(source: SequencedRecord, order: MergeOrder, first: number): C
   return { source, rowCount, rows, deleted, dropped, expiredSeconds, bytes, hasGarbage }
 }
 
-/** Stores each row's write time. Otherwise all rows of a merged record would take its newest timestamp. */
-function withSeconds({ count, columns }: Rows, time: HybridTime): Rows {
-  if (columns.has(SECONDS_FIELD)) return { count, columns }
-  const values = new Int32Array(count).fill(secondsOf(time))
-  return {
-    count,
-    columns: new Map([
-      ...columns,
-      [SECONDS_FIELD, { kind: 'numbers', length: count, validity: null, values }],
-    ]),
+/**
+ * The live rows, without the dropped fields and with each row's write time. Otherwise all rows of a merged record would take its
+ * newest timestamp.
+ */
+function keptRows(
+  rows: Rows,
+  living: readonly number[],
+  { droppedFields = [] }: MergeOrder,
+  time: HybridTime,
+): Rows {
+  const { count } = rows
+  const columns = new Map(rows.columns)
+  for (const id of droppedFields) columns.delete(id)
+  if (!columns.has(SECONDS_FIELD)) {
+    const values = new Int32Array(count).fill(secondsOf(time))
+    columns.set(SECONDS_FIELD, { kind: 'numbers', length: count, validity: null, values })
   }
+  return rowsAt({ count, columns }, living)
 }
 
-/** Splits rows into live and dead ones. `dead` is null if all rows are live. */
+/** Divides the positions of `count` rows, whose bits start at `first`, into those of live and of dead rows. */
 function divide(
-  rows: Rows,
+  count: number,
   bits: Uint8Array,
   first: number,
-): { readonly living: Rows; readonly dead: Rows | null } {
+): Record<'living' | 'dead', readonly number[]> {
   const living: number[] = []
   const dead: number[] = []
-  for (let row = 0; row < rows.count; row++) (hasBit(bits, first + row) ? living : dead).push(row)
-  if (dead.length === 0) return { living: rows, dead: null }
-  if (living.length === 0) return { living: { count: 0, columns: new Map() }, dead: rows }
-  return {
-    living: gatherRows(rows, new Uint32Array(living)),
-    dead: gatherRows(rows, new Uint32Array(dead)),
-  }
+  for (let row = 0; row < count; row++) (hasBit(bits, first + row) ? living : dead).push(row)
+  return { living, dead }
+}
+
+/** `positions` must ascend. */
+function rowsAt(rows: Rows, positions: readonly number[]): Rows {
+  return positions.length === rows.count ? rows : gatherRows(rows, new Uint32Array(positions))
 }
 
 function keysOf({ count, columns }: Rows, keyField: number): Rows {
   const keys = columns.get(keyField) ?? assert.fail('the rows lack the primary key')
-  return { count, columns: new Map([[keyField, keys]]) }
+  return { count, columns: new Map<number, Column>().set(keyField, keys) }
 }
 
 /** Estimates the size of the rows without headers, which make up most of a single-row record. */

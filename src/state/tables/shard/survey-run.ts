@@ -1,7 +1,7 @@
 /** Collects what the leader needs to know about a run of records before it proposes a merge. */
 import assert from 'node:assert/strict'
-import type { Column, Rows } from '../columns/column.ts'
-import { joinRows } from '../columns/join-rows.ts'
+import type { Column } from '../columns/column.ts'
+import { joinColumns } from '../columns/join-rows.ts'
 import { decodeRecord, plainBatches } from '../columns/record-batch.ts'
 import type { SequencedRecord } from './merge-run.ts'
 
@@ -15,7 +15,7 @@ export type RunSurvey = {
 }
 
 export function surveyRun(run: readonly SequencedRecord[], keyField: number): RunSurvey {
-  const keys: Rows[] = []
+  const keys: Column[] = []
   let deletions = 0
   const fields = new Set<number>()
   for (const { record } of run) {
@@ -23,15 +23,10 @@ export function surveyRun(run: readonly SequencedRecord[], keyField: number): Ru
       if (batch.kind === 'droppedPartition' || batch.kind === 'expiry') deletions += 1
       else if (batch.kind === 'deletion') deletions += batch.rows.count
       else {
-        const column = batch.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key')
+        keys.push(batch.rows.columns.get(keyField) ?? assert.fail('the rows lack the primary key'))
         for (const id of batch.rows.columns.keys()) fields.add(id)
-        keys.push({ count: batch.rows.count, columns: new Map([[keyField, column]]) })
       }
     }
   }
-  return {
-    keys: keys.length === 0 ? null : (joinRows(keys).columns.get(keyField) as Column),
-    deletions,
-    fields,
-  }
+  return { keys: keys.length === 0 ? null : joinColumns(keys), deletions, fields }
 }
