@@ -6,8 +6,16 @@
 import assert from 'node:assert/strict'
 import { allocateLike } from '../common/allocate-like.ts'
 import { setBits } from '../common/bitmap.ts'
-import { type Column, hasValue, kindOf, makeNumbers, type NumberValues, type Validity } from './column.ts'
-import { type DataType, type Field, isDenseVector, vectorBytes } from './schema.ts'
+import {
+  type Column,
+  type ColumnKind,
+  hasValue,
+  kindOf,
+  makeNumbers,
+  type NumberValues,
+  type Validity,
+} from './column.ts'
+import { type DataType, type Field, vectorBytes } from './schema.ts'
 
 type Growable = NumberValues | Uint8Array | BigInt64Array
 
@@ -20,7 +28,9 @@ const RESERVED_BYTES_MAX = 256 * 1024 * 1024
 export type ColumnType = Pick<Field, 'type' | 'elementType' | 'dimension'>
 
 export class ColumnBuffer {
-  readonly #type: ColumnType
+  readonly #kind: ColumnKind
+  /** The elements of `#values` for each row of a column without offsets. */
+  readonly #width: number
   #length = 0
   #validity: Uint8Array | null = null
   #offsets: Int32Array | null
@@ -32,8 +42,9 @@ export class ColumnBuffer {
   #column: Column | null = null
 
   constructor(type: ColumnType) {
-    this.#type = type
     const kind = kindOf(type.type)
+    this.#kind = kind
+    this.#width = kind === 'vectors' ? vectorBytes(type) : 1
     this.#offsets = kind === 'texts' || kind === 'lists' ? new Int32Array(FIRST_ROWS + 1) : null
     this.#items =
       type.elementType === null
@@ -73,7 +84,7 @@ export class ColumnBuffer {
   #createColumn(): Column {
     const length = this.#length
     const validity = this.#validity === null ? null : this.#validity.subarray(0, Math.ceil(length / 8))
-    const kind = kindOf(this.#type.type)
+    const kind = this.#kind
     const offsets = this.#offsets?.subarray(0, length + 1)
     switch (kind) {
       case 'texts':
@@ -124,14 +135,17 @@ export class ColumnBuffer {
 
   /** Appends all rows of a column of the same type. */
   append(column: Column): void {
-    assert(column.kind === kindOf(this.#type.type), `a column of ${column.kind}`)
+    if (column.kind !== this.#kind) assert.fail(`a column of ${column.kind}`)
     const before = this.#length
     this.#appendValidity(column.validity, column.length)
     switch (column.kind) {
       case 'texts': {
         const bytes = column.offsets[column.length] as number
         this.#appendOffsets(column.offsets, column.length)
-        this.#write(column.values.subarray(0, bytes), this.#bytes)
+        this.#write(
+          column.values.length === bytes ? column.values : column.values.subarray(0, bytes),
+          this.#bytes,
+        )
         this.#bytes += bytes
         break
       }
@@ -162,10 +176,6 @@ export class ColumnBuffer {
     else this.#values = withCapacity(this.#values, (first + count) * this.#width)
     this.#length = first + count
     this.#column = null
-  }
-
-  get #width(): number {
-    return isDenseVector(this.#type.type) ? vectorBytes(this.#type) : 1
   }
 
   #write(values: Growable, at: number): void {

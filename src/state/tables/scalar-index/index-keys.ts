@@ -83,24 +83,20 @@ export class IndexKeys {
     return !hasValue(this.#validity, entry)
   }
 
-  /** A null has the length -1, so that it sorts before the empty key. */
-  endOf(entry: number): number {
-    const start = this.startOf(entry)
-    return hasValue(this.#validity, entry)
-      ? Math.min(this.startOf(entry + 1), start + KEY_BYTES_MAX)
-      : start - 1
+  /** The length of the entry's key. A null has the length -1, so that it sorts before the empty key. */
+  lengthOf(entry: number): number {
+    const offsets = this.#offsets
+    if (this.#validity !== null && this.isNull(entry)) return -1
+    if (offsets === null) return NUMBER_BYTES
+    return Math.min((offsets[entry + 1] as number) - (offsets[entry] as number), KEY_BYTES_MAX)
   }
 
   /** Negative if `entry` sorts before the entry `other` of `keys`. */
   compare(entry: number, keys: IndexKeys, other: number): number {
-    return compareBytes(
-      this.bytes,
-      this.startOf(entry),
-      this.endOf(entry),
-      keys.bytes,
-      keys.startOf(other),
-      keys.endOf(other),
-    )
+    const start = this.startOf(entry)
+    const otherStart = keys.startOf(other)
+    const otherEnd = otherStart + keys.lengthOf(other)
+    return compareBytes(this.bytes, start, start + this.lengthOf(entry), keys.bytes, otherStart, otherEnd)
   }
 
   /**

@@ -60,7 +60,7 @@ class RadixSort {
     const { from, to } = part
     this.#keys = this.#columns[part.column] as IndexKeys
     const first = this.#entries[from] as number
-    let depth = Math.max(part.depth, this.#keys.endOf(first) - this.#keys.startOf(first))
+    let depth = Math.max(part.depth, this.#keys.lengthOf(first))
     for (let at = from; at < to && depth > part.depth; at += STEP_ENTRIES) {
       if (at > from) yield
       depth = this.#commonLength(part, at, Math.min(to, at + STEP_ENTRIES), depth)
@@ -82,7 +82,7 @@ class RadixSort {
     for (let at = to - 1; at >= from && length > part.depth; at--) {
       const entry = this.#entries[at] as number
       const start = keys.startOf(entry)
-      const shared = Math.min(length, keys.endOf(entry) - start)
+      const shared = Math.min(length, keys.lengthOf(entry))
       length = part.depth
       while (length < shared && bytes[start + length] === bytes[first + length]) length++
     }
@@ -94,7 +94,7 @@ class RadixSort {
     for (let at = from; at < to; at++) {
       const entry = this.#entries[at] as number
       const position = keys.startOf(entry) + depth
-      const left = keys.endOf(entry) - position
+      const left = keys.lengthOf(entry) - depth
       const bucket = left > 0 ? FIRST_BYTE_BUCKET + (keys.bytes[position] as number) : left + 1
       this.#buckets[at] = bucket
       this.#counts[bucket] = (this.#counts[bucket] as number) + 1

@@ -10,6 +10,8 @@ import type { SegmentColumn } from './segment-column.ts'
 /** `first` is the number of the column's first row in the segment. */
 type EarlyColumn = { readonly first: number; readonly column: Column }
 
+const NO_REVISIONS = new Int32Array()
+
 export class EarlyColumns {
   readonly #byField = new Map<number, EarlyColumn[]>()
 
@@ -75,5 +77,5 @@ export function withBackfills({ fields, revision }: Schema, rows: Rows): Rows {
 }
 
 export function revisionsIn(column: Column | undefined): NumberValues {
-  return column?.kind === 'numbers' ? column.values : new Int32Array()
+  return column?.kind === 'numbers' ? column.values : NO_REVISIONS
 }

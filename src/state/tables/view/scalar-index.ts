@@ -11,7 +11,7 @@ import type { ScalarIndexDefinition } from '../scalar-index/key-column.ts'
 import { foldedColumn, type KeyColumn, keyColumn } from '../scalar-index/key-column.ts'
 import { KEY_BYTES_MAX, NUMBER_BYTES } from '../scalar-index/key-encoding.ts'
 import type { Segment, SegmentSnapshot } from './segment.ts'
-import { SegmentIndex, valuesInMemory } from './segment-index.ts'
+import { SegmentIndex } from './segment-index.ts'
 
 /** Whether the process can allocate this many more bytes. */
 export type MemoryCheck = (
@@ -100,7 +100,7 @@ export class ScalarIndex {
   /** The memory that indexing the pending rows needs. */
   buildBytesOf(segment: Segment): number {
     const rowCount = this.pendingRowsOf(segment)
-    const first = valuesInMemory(segment, this.leading)
+    const first = segment.shortValuesOf(this.leading.field.id)
     const entryCount =
       rowCount * (first.kind === 'lists' ? first.items.length / Math.max(1, first.length) : 1)
     return this.columns.reduce((sum, { keyType, field, isFolded }) => {

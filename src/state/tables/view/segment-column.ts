@@ -92,6 +92,13 @@ export class SegmentColumn {
     return rangeBytes(this.#short.column, row, row + 1) + this.longBytesAt(row)
   }
 
+  /** The sum of `bytesAt`. */
+  bytesOf(rows: Uint32Array): number {
+    const { column } = this.#short
+    if (!('offsets' in column)) return rangeBytes(column, 0, rows.length)
+    return rows.reduce((sum, row) => sum + this.bytesAt(row), 0)
+  }
+
   longBytesAt(row: number): number {
     return this.#long?.bytesAt(row) ?? 0
   }
@@ -104,6 +111,7 @@ export class SegmentColumn {
   append(column: Column): void {
     if (this.#storage === null || column.kind !== 'texts') return this.#short.append(column)
     const { longValueBytesMin = LONG_VALUE_BYTES_MIN } = this.#storage
+    if (rangeBytes(column, 0, column.length) < longValueBytesMin) return this.#short.append(column)
     // `is null` reads no file, so a JSON null stays in memory however much white space surrounds it.
     const isLong = (row: number): boolean =>
       lengthAt(column, row) >= longValueBytesMin &&

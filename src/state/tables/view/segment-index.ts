@@ -5,7 +5,6 @@
  * A run is replaced, never modified, so a suspended read can keep using it.
  */
 
-import type { Column } from '../columns/column.ts'
 import { consecutiveRows } from '../columns/gather-rows.ts'
 import { hasBit } from '../common/bitmap.ts'
 import type { Task } from '../common/task.ts'
@@ -108,8 +107,8 @@ export class SegmentIndex {
 
   /** See `IndexKeys.bind`. */
   bind(): void {
-    for (const [at, source] of this.#sources.entries())
-      this.columns[at]?.bind(valuesInMemory(this.#segment, source))
+    for (let at = 0; at < this.columns.length; at++)
+      this.columns[at]?.bind(this.#segment.shortValuesOf((this.#sources[at] as KeyColumn).field.id))
   }
 
   /** The entries in `boxes`, as sorted runs. They may include dead rows. */
@@ -128,9 +127,9 @@ export class SegmentIndex {
       const count = Math.min(STEP_ROWS, rowCount - keys.rowCount)
       if (keys.isCopying || segment.longBytesOf(field.id) > 0) {
         const [rows = NO_ENTRIES] = segment.batchesOf([field.id], consecutiveRows(keys.rowCount, count))
-        keys.bind(valuesInMemory(segment, source))
+        keys.bind(segment.shortValuesOf(field.id))
         keys.append(segment.gather(field, rows))
-      } else keys.extend(valuesInMemory(segment, source), keys.rowCount + count)
+      } else keys.extend(segment.shortValuesOf(field.id), keys.rowCount + count)
       if (keys.rowCount < rowCount) yield
     }
   }
@@ -162,9 +161,4 @@ export class SegmentIndex {
     }
     return count === run.length ? run : kept.slice(0, count)
   }
-}
-
-/** Values that are in a file are empty. */
-export function valuesInMemory(segment: Segment, { field: { id } }: KeyColumn): Column {
-  return segment.rowsWith([id]).columns.get(id) as Column
 }

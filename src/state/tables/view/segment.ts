@@ -139,8 +139,10 @@ export class Segment {
   /** The space that the existing rows would take in the vector tables that `rows` are the first to need. */
   paddingBytesFor({ columns }: Rows): number {
     let width = 0
-    for (const [id, column] of columns)
-      if (column.kind === 'vectors' && !this.#vectors.has(id) && !this.#early.has(id)) width += column.width
+    for (const id of columns.keys()) {
+      const column = columns.get(id)
+      if (column?.kind === 'vectors' && !this.#vectors.has(id) && !this.#early.has(id)) width += column.width
+    }
     return width * this.#count
   }
 
@@ -180,9 +182,9 @@ export class Segment {
   bytesOf(fields: readonly Field[], rows: Uint32Array): number {
     let bytes = 0
     for (const field of fields) {
-      const column = isDenseVector(field.type) ? null : this.#scalarsOf(field)
-      if (column === null) bytes += rows.length * vectorBytes(field)
-      else for (const row of rows) bytes += column.bytesAt(row)
+      bytes += isDenseVector(field.type)
+        ? rows.length * vectorBytes(field)
+        : this.#scalarsOf(field).bytesOf(rows)
     }
     return bytes
   }
@@ -234,8 +236,10 @@ export class Segment {
     const first = this.#count
     const end = first + rows.count
     assert(end <= SEGMENT_ROWS_MAX, 'the segment exceeds its row limit')
+    let unknownCount = rows.columns.size
     for (const field of schema.fields) {
       const column = rows.columns.get(field.id)
+      if (column !== undefined) unknownCount -= 1
       if (isDenseVector(field.type)) {
         // The table is created with the first vector.
         if (column !== undefined || this.#vectors.has(field.id))
@@ -246,7 +250,7 @@ export class Segment {
         else buffer.append(column)
       }
     }
-    this.#early.add(schema, rows, first)
+    if (unknownCount > 0) this.#early.add(schema, rows, first)
     if (end > this.#partitions.length) this.#growRows(Math.max(end, 2 * this.#partitions.length))
     this.#partitions.fill(partition, first, end)
     this.#setSeconds(rows.columns.get(SECONDS_FIELD), seconds, first, end)
@@ -451,14 +455,24 @@ export class Segment {
   /** The columns that a filter evaluates, with empty placeholders for long values. */
   rowsWith(fields: readonly number[]): IndexedRows {
     const columns = new Map<number, Column>()
-    for (const field of fields)
-      columns.set(field, this.#scalars.get(field)?.shortValues ?? this.#presenceOf(field))
+    for (const field of fields) columns.set(field, this.shortValuesOf(field))
     return { count: this.#count, columns, indexes: this.#indexes }
   }
 
   /** A column without long values, such as the primary key. Read others with `batchesOf` and `gather`. */
   columnOf(field: number): Column {
-    assert(this.longBytesOf(field) === 0, 'the column has long values')
+    return this.columnInMemory(field) ?? assert.fail('the column has long values')
+  }
+
+  /** As `columnOf`, but null if the column has long values. */
+  columnInMemory(field: number): Column | null {
+    const column = this.#scalars.get(field)
+    if (column === undefined) return this.#presenceOf(field)
+    return column.longBytes === 0 ? column.shortValues : null
+  }
+
+  /** The column with empty placeholders for its long values. */
+  shortValuesOf(field: number): Column {
     return this.#scalars.get(field)?.shortValues ?? this.#presenceOf(field)
   }
 

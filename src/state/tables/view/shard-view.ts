@@ -17,7 +17,7 @@ import type { VectorArena } from '../distance/vector-arena.ts'
 import { matchedFields } from '../filter/plan.ts'
 import type { ScalarIndexDefinition } from '../scalar-index/key-column.ts'
 import { columnOfKey, isSameKey } from '../shard/key-hash.ts'
-import { indexOfKeys, KeyIndex, NO_ROW } from '../shard/key-index.ts'
+import { KeyIndex, NO_ROW } from '../shard/key-index.ts'
 import type { Key } from '../values/cells.ts'
 import type { Choice } from './choice.ts'
 import type { ViewStorage } from './column-cache.ts'
@@ -319,10 +319,13 @@ export class ShardView {
     )
     const living = new Uint8Array(Math.ceil(keys.length / 8))
     const end = this.#origins.endOf(last)
-    const latest = indexOfKeys(keys)
-    for (let row = 0; row < keys.length; row++) {
+    // Equal keys have the same place, and only the last of them is live.
+    const seen = new Set<number>()
+    for (let row = keys.length - 1; row >= 0; row--) {
       const place = this.#keys.get(keys, row)
-      if (place !== NO_ROW && place < end && latest.get(keys, row) === row) setBits(living, row, row + 1)
+      if (place === NO_ROW || place >= end || seen.has(place)) continue
+      seen.add(place)
+      setBits(living, row, row + 1)
     }
     return living
   }
