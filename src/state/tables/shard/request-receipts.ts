@@ -74,8 +74,10 @@ export function lookUpReceipt(
       ? records.range(PREFIX, receiptKey(previousEpoch, ''), COLLECTED_MAX)
       : []
   if (current === undefined || previous === undefined || expired === undefined) return undefined
-  const stored = JSON.parse(current ?? previous ?? '[]') as ReceiptRecord
-  const [receipts, fencedBelow] = typeof stored === 'number' ? [[], stored] : [stored, 0]
+  const record = current ?? previous
+  const stored = record === null ? 0 : (JSON.parse(record) as ReceiptRecord)
+  const receipts = typeof stored === 'number' ? [] : stored
+  const fencedBelow = typeof stored === 'number' ? stored : 0
   const write = (value: ReceiptRecord): void => {
     records.write(key, JSON.stringify(value), current)
     for (const record of expired) records.write(record.key, null, record.value)
@@ -145,5 +147,5 @@ export function epochPrefixOf(key: ByteString, start: number): ByteString | null
 }
 
 function receiptKey(epoch: number, id: string): ByteString {
-  return PREFIX + u64Bytes(BigInt(epoch)) + id
+  return PREFIX + u64Bytes(epoch) + id
 }

@@ -60,6 +60,7 @@ const [CONTAINER_COST, TYPED_ARRAY_COST, DEEP_CONTAINER_COST] = [4, 8, 32]
 const LIST_LENGTH_MIN = 8
 /** Up to this length, a loop is faster than a call into Buffer. */
 const SHORT_STRING_CHARS = 32
+const PUSHED_ITEMS = 17
 const INITIAL_BYTES = 2_048
 const SPARE_BYTES_MAX = 64 * 1024
 const KNOWN_STRING_BITS = 10
@@ -392,9 +393,9 @@ export class Decoder {
         // oxlint-disable-next-line eslint/no-restricted-globals -- decodes a stored time, and reads no clock
         return new Date(this.#view.getFloat64(this.#take(8), true))
       case Tag.array:
-        return depth < SHALLOW_DEPTH ? this.#array(this.#enter(depth)) : this.#deep(tag)
+        return depth < SHALLOW_DEPTH ? this.#array(depth + 1) : this.#deep(tag)
       case Tag.object:
-        return depth < SHALLOW_DEPTH ? this.#object(this.#enter(depth)) : this.#deep(tag)
+        return depth < SHALLOW_DEPTH ? this.#object(depth + 1) : this.#deep(tag)
       case Tag.float32List:
       case Tag.float64List:
         return this.#list(tag === Tag.float32List ? 4 : 8)
@@ -422,11 +423,6 @@ export class Decoder {
   #spend(cost: number): void {
     this.#budget -= cost
     if (this.#budget < 0) throw tooManyValues()
-  }
-
-  #enter(depth: number): number {
-    this.#spend(CONTAINER_COST - 1)
-    return depth + 1
   }
 
   #latin1(start: number, end: number): string {
@@ -457,23 +453,24 @@ export class Decoder {
 
   #array(depth: number): unknown[] {
     const length = this.#count()
-    // Most arrays are this short, and the first `push` allocates 17 elements.
-    if (length === 1) return [this.value(depth)]
-    if (length === 2) return [this.value(depth), this.value(depth)]
-    const items: unknown[] = []
-    for (let left = length; left > 0; left--) items.push(this.value(depth))
+    this.#spend(CONTAINER_COST - 1)
+    // oxlint-disable-next-line unicorn/no-new-array -- most arrays are short, and the first `push` allocates 17 elements
+    const items = length <= PUSHED_ITEMS ? new Array<unknown>(length) : []
+    for (let index = 0; index < length; index++) items[index] = this.value(depth)
     return items
   }
 
   #object(depth: number): object {
+    const count = this.#count()
+    this.#spend(CONTAINER_COST - 1 + count)
     const object: Record<string, unknown> = {}
-    for (let left = this.#count(); left > 0; left--) setMember(object, this.#name(), this.value(depth))
+    for (let left = count; left > 0; left--) setMember(object, this.#name(), this.value(depth))
     return object
   }
 
+  /** Every form of a name checks the bounds of the bytes after its tag, which covers the tag. */
   #name(): string {
-    const tag = this.#bytes[this.#take(1)]
-    this.#spend(1)
+    const tag = this.#bytes[this.at++]
     if (tag === Tag.latin1) return this.#latin1(this.#take(this.#count()), this.at)
     if (tag === Tag.utf16) return this.#bytes.toString('utf16le', this.#take(2 * this.#count()), this.at)
     const name = tag === Tag.listedName ? this.#names[this.#bytes[this.#take(1)] as number] : undefined
@@ -484,9 +481,10 @@ export class Decoder {
   #deep(rootTag: number): unknown {
     const frames: { readonly container: unknown[] | Record<string, unknown>; left: number }[] = []
     const begin = (tag: number | undefined): object => {
-      this.#spend(DEEP_CONTAINER_COST)
+      const left = this.#count()
+      this.#spend(DEEP_CONTAINER_COST + (tag === Tag.array ? 0 : left))
       const container = tag === Tag.array ? [] : {}
-      frames.push({ container, left: this.#count() })
+      frames.push({ container, left })
       return container
     }
     const next = (): unknown => {
