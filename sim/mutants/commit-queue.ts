@@ -288,7 +288,7 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
   'cold-delete-shares-frame': [
     bystanders('a delete by key'),
     `${COMMITS}/commit-frame.ts`,
-    'plan.mustRunAlone === true',
+    'plan.countsByReading === true',
     'false',
   ],
 }

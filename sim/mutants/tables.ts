@@ -241,8 +241,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/tables/commits/split-write.ts',
-        'keyed.firstKey = (this.#effects.get(deciding) as AppliedEffect).result',
-        '',
+        'this.#firstKey = (this.#effects.get(deciding) as AppliedEffect).result',
+        'this.#firstKey = firstKey',
       ),
     ],
   },

@@ -182,8 +182,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'rows-generated-id-overwrites',
     'a generated ID never names an existing row',
     'src/server/tables/statements/auto-ids.ts',
-    'attempt.givenKeys.push(...rangesOf(keys))',
-    'return',
+    'attempt.givenKeys.push(...rangesOf(givenKeys))',
+    'void givenKeys',
   ),
   bug(
     'rows-id-wraps',

@@ -6,8 +6,12 @@
 import type { ByteString } from '../../base/bytes.ts'
 import { isCount } from '../../base/json/json-shape.ts'
 import { internalCommand, type ReservedPosition } from '../../redis/data-request.ts'
+import { authorized } from '../../server/tables/call/authorize.ts'
+import type { Action, OfTable } from '../../server/tables/call/call.ts'
+import { authorizeRelated, relatedTables } from '../../server/tables/call/related-tables.ts'
 import type { CommitRequest, MemberRequest, Placement } from '../../server/tables/commits/commit-request.ts'
 import type { FrameResult, MemberResult } from '../../server/tables/commits/member-results.ts'
+import { writeOnce } from '../../server/tables/commits/write-once.ts'
 import { leaseFor } from '../../server/tables/queue/holds.ts'
 import type { AtomicCommand } from '../../state/keys/command.ts'
 import type { Reply } from '../../state/keys/reply.ts'
@@ -21,13 +25,7 @@ import { type Check, type KeysRefused, parseKeyChanges, requestOfCommand } from 
 import type { ServiceClient } from './service-client.ts'
 import { checkStatements, requestsOf, type Statements } from './transaction-statements.ts'
 import { sizeOf } from './value-size.ts'
-import {
-  type ChangeResult,
-  emptyResultOf,
-  type RowChange,
-  requestOf,
-  writeAlone,
-} from './write-operations.ts'
+import { type ChangeResult, emptyResultOf, type RowChange, requestOf } from './write-operations.ts'
 
 type Commands = readonly (readonly ByteString[])[]
 
@@ -100,6 +98,21 @@ export function commitOperations(context: OperationContext): CommitOperations {
       return placement === undefined ? { answers } : { answers, placement }
     },
   }
+}
+
+/** Runs a single write that has a frame to itself. Only such a write may span Raft groups. */
+function writeAlone(caller: ServiceClient, change: RowChange): Promise<unknown> {
+  const request = requestOf(caller, change, { kind: 'single' })
+  const { method, name, planner, revealsRows, related } = request
+  if (planner === undefined) return caller.describe(name).then(() => [])
+  const write: Action<OfTable, unknown> = async (call, target) => {
+    if (related !== undefined) await authorizeRelated(call, related)
+    const written = await writeOnce(call, target, (_, table) =>
+      planner(call, table, related && relatedTables(call, related)),
+    )
+    return request.output?.(written.table, written)
+  }
+  return caller.run(method, name, revealsRows ? authorized('Query', write) : write, change)
 }
 
 function checkMembers(members: readonly Member[]): void {

@@ -1,7 +1,6 @@
 /** The statements of a transaction as a client sends them, for a preview and again for the commit. */
 
 import { isCount } from '../../base/json/json-shape.ts'
-import { relatedTables } from '../../server/tables/call/related-tables.ts'
 import type { RowRequest } from '../../server/tables/commits/resolve-statements.ts'
 import type { PlanContext } from '../../server/tables/statements/row-plan.ts'
 import { invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
@@ -12,8 +11,7 @@ import { type ReadStatement, readArgumentsOf } from './reads/read-statement.ts'
 import { rowReadOf } from './reads/row-reads.ts'
 import { planRelated, type RelatedPlan } from './relations/plan-related.ts'
 import { targetsOf } from './relations/related-targets.ts'
-import type { ReadClient } from './service-client.ts'
-import { type RowChange, requestOf, type Use } from './write-operations.ts'
+import { type Namer, type RowChange, requestOf, type Use } from './write-operations.ts'
 
 export type { Observed }
 
@@ -26,12 +24,7 @@ export type Statements = readonly (readonly [Statement, Observed | 'staged'])[]
 export type Drawn = { firstKey?: number; seed?: number }
 
 /** A query stores the seed of its sample in `drawn`, unless that has one. */
-export function statementRequest(
-  caller: ReadClient,
-  statement: Statement,
-  drawn: Drawn,
-  use: Use,
-): RowRequest {
+export function statementRequest(caller: Namer, statement: Statement, drawn: Drawn, use: Use): RowRequest {
   if (!isCount(use.firstKey ?? 0) || !isCount(drawn.seed ?? 0))
     throw invalidArgument('a generated key or a seed is a positive integer')
   if (statement?.[0] !== 'Query') return requestOf(caller, statement, use)
@@ -56,7 +49,7 @@ export function statementRequest(
 }
 
 function relatedReadOf(
-  caller: ReadClient,
+  caller: Namer,
   read: RelatedRead,
   drawSeed: (call: PlanContext) => number,
 ): Pick<RowRequest, 'related' | 'planner' | 'output'> {
@@ -64,8 +57,8 @@ function relatedReadOf(
   let plan: RelatedPlan
   return {
     related,
-    planner: (call, table) =>
-      (plan = planRelated(call, [table, ...relatedTables(call, related)], read, () => drawSeed(call))),
+    planner: (call, table, others = []) =>
+      (plan = planRelated(call, [table, ...others], read, () => drawSeed(call))),
     output: (_, summary) => plan.resultOf(summary),
   }
 }
@@ -80,7 +73,7 @@ export function checkStatements(statements: Statements): void {
 }
 
 /** If the transaction `isStarving`, each statement keeps the time of its preview. */
-export function requestsOf(caller: ReadClient, statements: Statements, isStarving = false): RowRequest[] {
+export function requestsOf(caller: Namer, statements: Statements, isStarving = false): RowRequest[] {
   return statements.map(([statement, observed]) => {
     const drawn: Drawn = (observed === 'staged' ? null : observed) ?? {}
     const expected = expectedOf(statement, observed)

@@ -5,34 +5,27 @@
 
 import assert from 'node:assert/strict'
 import { storageError } from '../../../base/errors/errors.ts'
-import type { Call, OfTable } from '../../../server/tables/call/call.ts'
-import { relatedTables } from '../../../server/tables/call/related-tables.ts'
 import type { Route } from '../../../server/tables/shards/shard-routing.ts'
 import type { Planner, RowPlan } from '../../../server/tables/statements/row-plan.ts'
 import type { RowsNamed } from '../../../server/tables/statements/select-rows.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
-import type { RowOperation } from '../../../state/tables/executor/program.ts'
 import type { Step } from '../../../state/tables/executor/relations/related-plan.ts'
 import { checkOptions, invalidArgument } from '../../arguments.ts'
 import type { RelatedCondition, RelatedTests } from '../../related-arguments.ts'
 import { FILTER_OPTIONS } from '../reads/read-options.ts'
 import { malformed, StepPlanner } from './plan-steps.ts'
 
-/**
- * `plannerOf` plans the same write for a plain filter. `targets` names the other tables, and is resolved again for each attempt, because
- * a name may move meanwhile.
- */
+/** `plannerOf` plans the same write for a plain filter. */
 export function planRelatedWrite(
   what: string,
   selection: RelatedCondition,
   { tests }: RelatedTests,
-  targets: readonly OfTable[],
   plannerOf: (filter: RowsNamed) => Planner,
 ): Planner {
   checkOptions(what, selection as object, FILTER_OPTIONS)
   if (!Array.isArray(tests) || tests.length === 0) malformed()
-  const planSteps = (call: Call, table: Table, route?: Route): [StepPlanner, Step] => {
-    const planner = new StepPlanner([table, ...relatedTables(call, targets)], refuseSample)
+  const planSteps = (tables: readonly Table[], route?: Route): [StepPlanner, Step] => {
+    const planner = new StepPlanner(tables, refuseSample)
     const [root] = planner.root({ ...selection, tests }, route)
     // Like the rule for transactions, this ignores where the buckets are, so a write that works on one node works on every cluster.
     if (planner.leavesTenant !== null)
@@ -42,19 +35,19 @@ export function planRelatedWrite(
       })
     return [planner, root]
   }
-  return (call, table) => {
-    const [planner, { filter }] = planSteps(call, table)
+  return (call, table, related = []) => {
+    const [planner, { filter }] = planSteps([table, ...related])
     // The plain plan validates the write, and chooses its shards.
     const plan = plannerOf({
       expression: filter.expression || 'true',
       values: new Map(filter.values) as never,
     })(call, table)
     const operationIn: RowPlan['operationIn'] = (attempt) => {
-      const [own, root] = planSteps(call, attempt.table, {
+      const [own, root] = planSteps([attempt.table, ...related], {
         shards: [attempt.number],
         shardValues: plan.shardValues,
       })
-      const operation = plan.operationIn(attempt) as RowOperation
+      const operation = plan.operationIn(attempt)
       return 'selection' in operation
         ? { ...operation, selection: [], related: own.selectionOf(root) }
         : assert.fail('the write reads no rows')

@@ -16,6 +16,7 @@ import { slotsOfCommand } from '../../../state/keys/slots/command-slots.ts'
 import { isLinked } from '../../../state/tables/catalog/references.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { parseGuardedOutcome } from '../../../state/tables/shard/guarded-write.ts'
+import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import { type Call, callerRights } from '../call/call.ts'
 import { changeReceipt } from '../call/request-tags.ts'
 import { bindReferences } from '../constraints/define-references.ts'
@@ -152,13 +153,13 @@ class Committer {
     const { assumed } = request
     const mustSplit =
       request.mustSplit === true ||
-      resolved.statements.some(({ plan }) => plan.mustRunAlone === true) ||
+      resolved.statements.some(mustRunAlone) ||
       (this.#kind === 'ordered' && request.members.length > 1 && breaksCallOrder(commands, deferred)) ||
       (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, resolved.statements)))
     const attempts = new ShardAttempts()
     const members: FrameMember[] = []
     for (const [at, member] of request.members.entries())
-      members.push(await planMember(attempts, member, statements[at] as PlannedStatement[]))
+      members.push(await planMember(attempts, member, statements[at] as PlannedStatement[], mustSplit))
     const jobs =
       deferred.length === 0 || mustSplit
         ? []
@@ -278,6 +279,13 @@ class Committer {
     const receipt = first && tag && (await recordReceipt(router, first.shard, tag, SPLIT_NOTE))
     return receipt ? { kind: 'repeated', receipts: [receipt], replies: [] } : { kind: 'split' }
   }
+}
+
+/** Whether a delete would make its frame wait for a view. A node without a view of a shard assumes that one of its peers has it. */
+function mustRunAlone({ call: { feeds, router }, table: { id, loaded }, plan }: PlannedStatement): boolean {
+  const isServed = (number: number): boolean =>
+    feeds.feedOf(shardId({ collection: id, number }))?.isLoaded ?? router.hasPeers
+  return plan.countsByReading === true && (loaded === null || !plan.shards.every(isServed))
 }
 
 /** The reply to a command that no queue has executed. Its note, if it has one, is that of an earlier attempt. */

@@ -4,7 +4,6 @@ import type { ProgramStatement, RowOperation } from '../../../state/tables/execu
 import type { FrameMember } from '../frames/frame.ts'
 import { comparedIn } from '../statements/row-plan.ts'
 import type { ShardAttempts } from '../statements/run-statements.ts'
-import type { ShardAttempt } from '../store/shard-attempt.ts'
 import type { MemberRequest } from './commit-request.ts'
 import type { PlannedStatement } from './resolve-statements.ts'
 
@@ -13,12 +12,18 @@ export async function planMember(
   attempts: ShardAttempts,
   { kind, isAborted, priority }: MemberRequest,
   all: readonly PlannedStatement[],
+  isReturned: boolean,
 ): Promise<FrameMember> {
+  // A member that returns to its handle unexecuted needs only its shards, and its tables may be released.
+  if (isReturned) {
+    for (const { call, table, shards } of all) for (const number of shards) attempts.on(call, table, number)
+    return { goal: 'write', statements: [] }
+  }
   const routed = all.filter(({ shards }) => shards.length > 0)
   const statements: ProgramStatement[] = []
   for (const planned of routed) {
     const operations = attempts.operationsOf(planned.call, planned.table, planned.plan)
-    statements.push(statementOf(attempts, planned, Array.isArray(operations) ? operations : await operations))
+    statements.push(statementOf(planned, Array.isArray(operations) ? operations : await operations))
   }
   const member: FrameMember = { goal: isAborted ? 'read' : 'write', statements }
   if (priority !== undefined) return attempts.link({ ...member, priority, isWatching: true })
@@ -26,23 +31,14 @@ export async function planMember(
   return attempts.link(hasGaps ? { ...member, positions: routed.map((one) => all.indexOf(one)) } : member)
 }
 
-function statementOf(
-  attempts: ShardAttempts,
-  planned: PlannedStatement,
-  operations: readonly RowOperation[],
-): ProgramStatement {
+function statementOf(planned: PlannedStatement, operations: readonly RowOperation[]): ProgramStatement {
   const { expected, previewedMs } = planned.request
   if (typeof expected !== 'string') return expected === undefined ? { operations } : { operations, expected }
-  const first = operations[0] as RowOperation
-  if (first.kind === 'reject') return { operations, expected }
-  // If the schema has changed since the statement was planned, compare the fields of the new schema. Otherwise use the
-  // planned table, because the rows lack any field that was added since.
-  const { table } = attempts.all[first.draft] as ShardAttempt
-  const isReplanned = table.schema.revision !== planned.table.schema.revision
+  if (operations[0]?.kind === 'reject') return { operations, expected }
   return {
     operations,
     expected,
-    compared: comparedIn(planned, isReplanned ? table : planned.table),
+    compared: comparedIn(planned, planned.table),
     ...(previewedMs !== undefined && { previewedMs }),
   }
 }

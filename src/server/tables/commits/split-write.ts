@@ -16,11 +16,13 @@ import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { TABLE, worded } from '../../../state/tables/refusals/explain.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
-import type { Call } from '../call/call.ts'
+import { type Call, newestVersion } from '../call/call.ts'
 import type { Frame, FrameReply, Sending } from '../frames/frame.ts'
 import { effectOfReceipt } from '../frames/notes.ts'
 import { isSchemaChange } from '../reads/read-rows.ts'
-import type { RowPlan } from '../statements/row-plan.ts'
+import { reserveIds } from '../statements/auto-ids.ts'
+import { fitsVersion, planOrReject } from '../statements/replanning.ts'
+import type { Planner, RowPlan } from '../statements/row-plan.ts'
 import { givenBytesOf, runStatements, ShardAttempts } from '../statements/run-statements.ts'
 import type { ShardAttempt } from '../store/shard-attempt.ts'
 import { decodedEffect } from './member-results.ts'
@@ -39,9 +41,12 @@ type Part = {
 }
 
 export class SplitWrite {
+  /** The plan for the version `#planned` of the table. */
+  plan: RowPlan
+  #planned: Table
+  readonly #planner: Planner
   readonly #call: Call
   readonly #table: Table
-  readonly #plan: RowPlan
   readonly #tag: RequestTag | null
   /** The effect in each shard that has applied its part. */
   readonly #effects = new Map<number, AppliedEffect>()
@@ -49,23 +54,31 @@ export class SplitWrite {
   #ownTag: RequestTag | null = null
   /** The shards that an attempt without a known outcome may have written. The doubt outlasts a split of their part. */
   readonly #inDoubt = new Set<number>()
-  /** Set if generated keys decide the shard of each row, and a retry must find the first of them. */
-  #keyed: { readonly deciding: number; firstKey: number } | null = null
+  /** Set if generated keys decide the shard of each row. */
+  #firstKey: number | undefined
+  /** The shard that records `#firstKey`, if a retry must find it. */
+  #deciding: number | undefined
 
-  constructor(call: Call, table: Table, plan: RowPlan, tag: RequestTag | null) {
+  constructor(call: Call, table: Table, planner: Planner, plan: RowPlan, tag: RequestTag | null) {
     this.#call = call
     this.#table = table
-    this.#plan = plan
+    this.#planned = table
+    this.#planner = planner
+    this.plan = plan
     this.#tag = tag
   }
 
   /** Resolves with the effects in the order of the plan's shards. A shard to which no generated key leads has none. */
   async apply(): Promise<readonly AppliedEffect[]> {
-    const { shards, sharedFirstKey, shardsFrom } = this.#plan
-    if (sharedFirstKey === undefined || shardsFrom === undefined)
+    const { shards, sharedKeys } = this.plan
+    if (sharedKeys === undefined)
       await (shards.length === 1 ? this.#applyWhole(shards) : this.#applyAll(shards))
-    else if (this.#tag === null) await this.#applyAll(shardsFrom(await sharedFirstKey()))
-    else await this.#insertOnce(await sharedFirstKey(), this.#tag, shardsFrom)
+    else {
+      const firstKey = await reserveIds(this.#call, this.#table, sharedKeys.count, sharedKeys.preferred)
+      this.#firstKey = firstKey
+      if (this.#tag === null) await this.#applyAll(sharedKeys.shardsFrom(firstKey))
+      else await this.#insertOnce(firstKey, this.#tag, sharedKeys.shardsFrom)
+    }
     return shards.flatMap((number) => this.#effects.get(number) ?? [])
   }
 
@@ -78,18 +91,17 @@ export class SplitWrite {
     { id }: RequestTag,
     shardsFrom: (firstKey: number) => readonly number[],
   ): Promise<void> {
-    const deciding = Number.parseInt(id.slice(-4), 16) % this.#plan.shards.length
-    const keyed = { deciding, firstKey }
-    this.#keyed = keyed
+    const deciding = Number.parseInt(id.slice(-4), 16) % this.plan.shards.length
+    this.#deciding = deciding
     const filled = shardsFrom(firstKey)
     const groups = this.#byGroup([...new Set([deciding, ...filled])])
     const parts = await Promise.all(groups.map((numbers) => this.#prepare(numbers)))
     if (parts.length === 1) await this.#applyPart(parts[0] as Part)
     else await Promise.all(parts.map((part) => this.#isRejected(part)))
     if (!this.#effects.has(deciding)) await this.#applyWhole([deciding])
-    keyed.firstKey = (this.#effects.get(deciding) as AppliedEffect).result
-    const isRetry = keyed.firstKey !== firstKey
-    const others = shardsFrom(keyed.firstKey).filter(
+    this.#firstKey = (this.#effects.get(deciding) as AppliedEffect).result
+    const isRetry = this.#firstKey !== firstKey
+    const others = shardsFrom(this.#firstKey).filter(
       (number) => number !== deciding && (isRetry || !this.#effects.has(number)),
     )
     if (isRetry || filled.includes(deciding))
@@ -142,12 +154,17 @@ export class SplitWrite {
 
   async #prepare(numbers: readonly number[]): Promise<Part> {
     const attempts = new ShardAttempts()
-    const planned = numbers.map((number) =>
-      this.#plan.operationIn(attempts.on(this.#call, this.#table, number), this.#keyed?.firstKey),
+    const current = newestVersion(this.#call, this.#table)
+    // The name of a related table may have moved since the last attempt.
+    if (this.plan.related !== undefined || !fitsVersion(this.plan, this.#planned, current))
+      [this.#planned, this.plan] = [current, planOrReject(this.#call, current, this.#planner)]
+    const operations = await attempts.operationsOf(
+      this.#call,
+      this.#planned,
+      this.plan,
+      numbers,
+      this.#firstKey,
     )
-    const operations = planned.some((one) => one instanceof Promise)
-      ? await Promise.all(planned.map(async (one) => one))
-      : (planned as Awaited<(typeof planned)[0]>[])
     return {
       numbers,
       attempts,
@@ -203,9 +220,9 @@ export class SplitWrite {
       this.#ownTag ??= { id: randomHex(call.random, 16), delivery: null }
     const receiptsOf = ({ draft, number }: ShardAttempt): RequestTag[] => {
       if (draft >= numbers.length) return []
-      const [keyed, tag] = [this.#keyed, this.#tag]
-      if (keyed !== null && number !== keyed.deciding)
-        return [{ id: `${tag?.id}-${keyed.firstKey}`, delivery: null }]
+      const tag = this.#tag
+      if (number !== (this.#deciding ?? number))
+        return [{ id: `${tag?.id}-${this.#firstKey}`, delivery: null }]
       return [this.#ownTag, tag].filter((one) => one !== null)
     }
     return {
@@ -218,7 +235,7 @@ export class SplitWrite {
       members: [program],
       keys: null,
       bytes: givenBytesOf(program),
-      returnsSequence: this.#plan.countDeleted !== undefined,
+      returnsSequence: this.plan.countDeleted !== undefined,
     }
   }
 
@@ -241,7 +258,7 @@ export class SplitWrite {
     }
     return numbers.filter((number, at) => {
       const receipt = reply.receipts[at] ?? null
-      const isOwn = outcome?.kind === 'done' && this.#plan.countDeleted === undefined
+      const isOwn = outcome?.kind === 'done' && this.plan.countDeleted === undefined
       const effect = isOwn ? outcome.effects[0]?.[at] : receipt && effectOfReceipt(receipt)
       if (effect) this.#effects.set(number, { time: receipt?.time ?? 0n, ...decodedEffect(effect) })
       return Boolean(effect)

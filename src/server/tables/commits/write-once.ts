@@ -16,7 +16,7 @@ import { type Call, findTable, newestVersion, type OfTable } from '../call/call.
 import { changeReceipt, explicitTag, inferredTag } from '../call/request-tags.ts'
 import { bindReferences } from '../constraints/define-references.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
-import { planIfValid, planStatement, taggedContent } from '../statements/replanning.ts'
+import { planIfValid, planOrReject, taggedContent } from '../statements/replanning.ts'
 import type { Planner, RowPlan, StatementResult } from '../statements/row-plan.ts'
 import { awaitReplacement, TableReplaced } from './await-replacement.ts'
 import { fenceFormerTargets } from './former-targets.ts'
@@ -41,23 +41,26 @@ export async function writeOnce(
       ? null
       : await fenceFormerTargets(call, catalog, target, (former) => receiptIn(call, former, planner))
   const table = fenced?.applied?.table ?? accept(findTable(catalog, call, target))
-  const plan = planStatement(call, table, planner)
+  const plan = planOrReject(call, table, planner)
   const found = await tagOf(call, table, planner, plan)
   const tag = found === null || fenced === null ? found : { ...found, catalogVersion: catalog.version }
   call.tracked?.onWrite(table, plan.shards)
   await declareGivenKeys(call, table, plan)
   await bindReferences(call, table)
+  const write = new SplitWrite(call, table, planner, plan, tag)
   let effects: readonly AppliedEffect[]
   try {
-    effects = await new SplitWrite(call, table, plan, tag).apply()
+    effects = await write.apply()
   } catch (error) {
     if (isFrozen(error) && (await awaitReplacement(call, plan.related?.map((one) => one.table) ?? [table])))
       return writeOnce(call, target, planner, accept)
     throw await explainPartialWrite(call, table, error)
   }
   const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
-  const result = { time, table, ...plan.summarize(effects) }
-  return plan.countDeleted === undefined ? result : { ...result, count: await plan.countDeleted(effects) }
+  const result = { time, table, ...write.plan.summarize(effects) }
+  return plan.countDeleted === undefined
+    ? result
+    : { ...result, count: await plan.countDeleted(call.reader, effects) }
 }
 
 /** The library never reuses a request ID, so its tag need not cover the content. A Milvus client chooses its own IDs. */

@@ -9,7 +9,7 @@ import { AUTO_ID_MIN_LIMIT, AUTO_ID_MIN_PROPERTY, floorOf } from '../../../state
 import type { Properties, Table } from '../../../state/tables/catalog/tables.ts'
 import { DataType, primaryKeyOf, type Schema } from '../../../state/tables/columns/schema.ts'
 import { idFieldOf } from '../../../state/tables/columns/sharding.ts'
-import type { OperationOf } from '../../../state/tables/executor/program.ts'
+import type { RowOperation } from '../../../state/tables/executor/program.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { ShardStep } from '../../../state/tables/shard/execute-shard.ts'
 import {
@@ -26,7 +26,7 @@ import { requireLoaded } from '../reads/read-rows.ts'
 import { shardNumbers } from '../shards/shard-routing.ts'
 import { GatewayStore } from '../store/gateway-store.ts'
 import { attemptOn, ShardAttempt } from '../store/shard-attempt.ts'
-import type { RowPlan } from './row-plan.ts'
+import type { GeneratedKeys, RowPlan } from './row-plan.ts'
 
 /** Validates `holdfast.autoid.min`. */
 export function checkAutoIdMin(properties: Properties): void {
@@ -40,22 +40,35 @@ export function checkAutoIdMin(properties: Properties): void {
 }
 
 /**
- * A range of generated keys that starts at `firstKey`. `onTakenKey` is set if no guard covers them, so that the
- * executor must look them up.
+ * Builds the operation of a plan in the attempt's shard, with the keys that it needs, and adds the guards for its keys to the
+ * attempt. A plan with `sharedKeys` needs `firstKey`. Returns a promise only if it generates or checks keys.
  */
-export type GeneratedKeys = {
-  readonly firstKey: number
-  readonly onTakenKey: OperationOf<'put'>['onTakenKey']
+export function operationWithKeys(
+  attempt: ShardAttempt,
+  plan: RowPlan,
+  firstKey?: number,
+): RowOperation | Promise<RowOperation> {
+  const { countNewKeys, givenKeys } = plan
+  if (countNewKeys !== undefined)
+    return allocateRowIds([attempt], countNewKeys(attempt.number)).then((keys) =>
+      plan.operationIn(attempt, keys),
+    )
+  if (givenKeys?.length && constraintsOf(attempt.table).givenKeysEnd !== undefined)
+    attempt.givenKeys.push(...rangesOf(givenKeys))
+  const operation = plan.operationIn(
+    attempt,
+    firstKey === undefined ? undefined : { firstKey, onTakenKey: undefined },
+  )
+  return plan.hasReservedKeys === true && operation.kind === 'put'
+    ? guardReserved(attempt, operation.rows).then((onTakenKey) => ({ ...operation, onTakenKey }))
+    : operation
 }
 
 /**
  * Allocates `count` consecutive keys that no row has. `attempts` has one item for each shard that may receive them, and
  * each gets a guard on the keys.
  */
-export async function allocateRowIds(
-  attempts: readonly ShardAttempt[],
-  count: number,
-): Promise<GeneratedKeys> {
+async function allocateRowIds(attempts: readonly ShardAttempt[], count: number): Promise<GeneratedKeys> {
   const { call } = attempts[0] as ShardAttempt
   let floor = floorOf(await withKeyFloor(attempts))
   const given = (await Promise.all(attempts.map((one) => givenRanges(one)))).flat()
@@ -93,10 +106,7 @@ export async function reserveIds(
  * take new keys then, because other shards may have written their rows. It omits the rows whose keys are taken, as if
  * the client's concurrent upsert had come later and replaced them.
  */
-export async function guardReserved(
-  attempt: ShardAttempt,
-  rows: RowBlock,
-): Promise<GeneratedKeys['onTakenKey']> {
+async function guardReserved(attempt: ShardAttempt, rows: RowBlock): Promise<GeneratedKeys['onTakenKey']> {
   if (rows.count === 0) return undefined
   const given = await givenRanges(attempt)
   const ranges = rangesOf(generableKeys(attempt.layout.schema, rows))
@@ -111,11 +121,6 @@ export function generableKeys(schema: Schema, rows: RowBlock): number[] {
   return keysInBlock(rows, idFieldOf(schema))
     .map(Number)
     .filter((key) => Number.isSafeInteger(key) && key >= 0)
-}
-
-/** Makes the shard record that a client has chosen these keys. */
-export function guardGiven(attempt: ShardAttempt, keys: readonly number[]): void {
-  if (constraintsOf(attempt.table).givenKeysEnd !== undefined) attempt.givenKeys.push(...rangesOf(keys))
 }
 
 function rangesOf(keys: readonly number[]): KeyRange[] {

@@ -7,11 +7,11 @@ import type { RowFilter } from '../../../state/tables/executor/row-selection.ts'
 import { SEQUENCE_RESULT_BASE } from '../../../state/tables/shard/guarded-write.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import { type RowBlock, toRows } from '../../../state/tables/values/row-block.ts'
-import { type Call, partitionOf } from '../call/call.ts'
+import { partitionOf } from '../call/call.ts'
 import type { RequestContent } from '../call/request-tags.ts'
 import { requireLoaded } from '../reads/read-rows.ts'
 import { blockOfKeys, routeRows, rowsInShard } from '../shards/shard-routing.ts'
-import type { ShardAttempt } from '../store/shard-attempt.ts'
+import type { PlannedShard } from '../store/shard-attempt.ts'
 import { mergeEffects, type Planner, type RowPlan } from './row-plan.ts'
 import { type RowsNamed, rowFilterOf, type Selected, selectionIn, selectRows } from './select-rows.ts'
 
@@ -34,7 +34,7 @@ export function deleteRows(
   given: RowsNamed,
   { partitionName = '', counts, returned, limit }: DeleteOptions = {},
 ): Planner {
-  return (call, table) => {
+  return (_call, table) => {
     const selected = selectRows('a delete', table, given, limit)
     const { filter, named, route } = selected
     const content = (): RequestContent => ({
@@ -52,17 +52,14 @@ export function deleteRows(
     )
       return {
         content,
-        ...deleteKeys(call, table, blockOfKeys(table, named), counts !== undefined),
+        ...deleteKeys(table, blockOfKeys(table, named), counts !== undefined),
       }
-    const mustRunAlone = counts === 'byReading' && !isInMemory(call, table, route.shards)
     return {
       shards: route.shards,
       shardValues: route.shardValues,
       content,
-      mustRunAlone,
+      countsByReading: counts === 'byReading',
       operationIn(attempt) {
-        // The frame will be returned unexecuted, and the table may be released, so select no row.
-        if (mustRunAlone) return { kind: 'delete', draft: attempt.draft, selection: [], limit, returned }
         const selection =
           partitionName === ''
             ? selectionIn(attempt, selected)
@@ -74,38 +71,31 @@ export function deleteRows(
   }
 }
 
-/** A node without a view of a shard assumes that one of its peers has it. */
-function isInMemory({ feeds, router }: Call, { id, loaded }: Table, shards: readonly number[]): boolean {
-  const isServed = (number: number): boolean =>
-    feeds.feedOf(shardId({ collection: id, number }))?.isLoaded ?? router.hasPeers
-  return loaded !== null && shards.every(isServed)
-}
-
 /**
  * Builds the filter of a delete from one partition. A tombstone applies to the whole shard, so even listed keys are
  * looked up first. As in Milvus, their partition need not be loaded: the lookup reads the view, which holds every
  * partition, or else the shard's records.
  */
-function inPartition({ table }: ShardAttempt, { filter, named }: Selected, name: string): RowFilter {
+function inPartition({ table }: PlannedShard, { filter, named }: Selected, name: string): RowFilter {
   if (named === null) requireLoaded(table)
   if (named === null) return rowFilterOf(table, filter, [name])
   return { ...rowFilterOf(table, filter), partitions: [partitionOf(table, name).id] }
 }
 
-function deleteKeys(call: Call, table: Table, keys: RowBlock, countsRows: boolean): RowPlan {
+function deleteKeys(table: Table, keys: RowBlock, countsRows: boolean): RowPlan {
   const { id, loaded, schema } = table
   const route = routeRows(table, keys)
   const { shards, shardValues } = route
   const returnsSequence = countsRows && loaded !== null
-  const countIn = async (number: number, first: number): Promise<number | null> => {
-    const { length } = deletionsOf(toRows(schema, rowsInShard(route, keys, number)))
-    return first < 0
-      ? null
-      : call.reader.countDeleted(shardId({ collection: id, number }), first, first + length)
-  }
-  const countDeleted: RowPlan['countDeleted'] = async (effects) => {
+  const countDeleted: RowPlan['countDeleted'] = async (reader, effects) => {
     const counts = await Promise.all(
-      effects.map(({ result }, at) => countIn(shards[at] as number, result - SEQUENCE_RESULT_BASE)),
+      effects.map(async ({ result }, at) => {
+        const [number, first] = [shards[at] as number, result - SEQUENCE_RESULT_BASE]
+        const { length } = deletionsOf(toRows(schema, rowsInShard(route, keys, number)))
+        return first < 0
+          ? null
+          : reader.countDeleted(shardId({ collection: id, number }), first, first + length)
+      }),
     )
     return counts.every((count) => count !== null) ? counts.reduce((sum, count) => sum + count, 0) : null
   }

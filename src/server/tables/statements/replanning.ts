@@ -9,34 +9,15 @@ import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { type Field, fieldNamed, namesOf } from '../../../state/tables/columns/schema.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { toSent } from '../../../state/tables/refusals/sent-refusal.ts'
-import type { Call } from '../call/call.ts'
 import type { RequestContent } from '../call/request-tags.ts'
-import type { ShardAttempt } from '../store/shard-attempt.ts'
-import type { Planner, RowPlan } from './row-plan.ts'
+import type { PlanContext, Planner, RowPlan } from './row-plan.ts'
 
-/** Returns a plan that validates and encodes its statement again whenever an attempt sees a newer schema. */
-export function planStatement(call: Call, table: Table, planner: Planner): RowPlan {
-  const first = planOrReject(call, table, planner)
-  let planned = table
-  let latest = first
-  const planFor = ({ table: current }: ShardAttempt): RowPlan => {
-    const hasNewField = first.keepsNewFields === true && current.nextFieldId !== planned.nextFieldId
-    if (hasNewField || current.schema.revision !== planned.schema.revision)
-      [planned, latest] = [current, planOrReject(call, current, planner)]
-    return latest
-  }
-  const { sharedFirstKey } = first
-  // V8 allocates a function that is assigned straight to a property in the old generation, where it would retain the call.
-  const summarize: RowPlan['summarize'] = (effects) => latest.summarize(effects)
-  const adapted = { ...first }
-  adapted.summarize = summarize
-  // Generate the primary keys once, from the first plan, so that shards which see different schemas agree on them.
-  adapted.operationIn =
-    sharedFirstKey === undefined
-      ? (attempt) => planFor(attempt).operationIn(attempt)
-      : async (attempt, firstKey) =>
-          planFor(attempt).operationIn(attempt, firstKey ?? (await sharedFirstKey()))
-  return adapted
+/** Whether a plan for the version `planned` of a table encodes its rows as the version `current` needs them. */
+export function fitsVersion({ keepsNewFields }: RowPlan, planned: Table, current: Table): boolean {
+  return (
+    current.schema.revision === planned.schema.revision &&
+    (keepsNewFields !== true || current.nextFieldId === planned.nextFieldId)
+  )
 }
 
 /**
@@ -44,7 +25,7 @@ export function planStatement(call: Call, table: Table, planner: Planner): RowPl
  * been dropped or altered, so that a retry after a schema change gets the same tag.
  */
 export function taggedContent(
-  call: Call,
+  call: PlanContext,
   table: Table,
   planner: Planner,
   plan: RowPlan,
@@ -57,13 +38,14 @@ export function taggedContent(
 }
 
 /** Plans the statement, or returns null if it is invalid for this table. */
-export function planIfValid<Context, Plan>(
-  call: Context,
+export function planIfValid<Plan>(
+  call: PlanContext,
   table: Table,
-  planner: (call: Context, table: Table) => Plan,
+  planner: (...args: Parameters<Planner>) => Plan,
+  related?: readonly Table[],
 ): Plan | null {
   try {
-    return planner(call, table)
+    return planner(call, table, related)
   } catch (error) {
     if (isInvalid(error)) return null
     throw error
@@ -74,20 +56,21 @@ export function planIfValid<Context, Plan>(
  * Plans the statement. If only a schema change has made it invalid, the plan sends a rejection to the shard instead of
  * throwing. An earlier attempt may have been applied before the change, and the shard then returns that result.
  */
-export function planOrReject<Context, Plan extends Pick<RowPlan, 'operationIn' | 'sharedFirstKey'>>(
-  call: Context,
+export function planOrReject<Plan extends Pick<RowPlan, 'operationIn' | 'sharedKeys'>>(
+  call: PlanContext,
   table: Table,
-  planner: (call: Context, table: Table) => Plan,
+  planner: (...args: Parameters<Planner>) => Plan,
+  related?: readonly Table[],
 ): Plan {
   try {
-    return planner(call, table)
+    return planner(call, table, related)
   } catch (error) {
     if (table.schema.revision === undefined || !isInvalid(error)) throw error
-    const earlier = planIfValid(call, originalOf(table), planner)
+    const earlier = planIfValid(call, originalOf(table), planner, related)
     if (earlier === null) throw error
 
     // An insert into several shards has no single receipt that could confirm it.
-    if (earlier.sharedFirstKey !== undefined) throw error
+    if (earlier.sharedKeys !== undefined) throw error
     return { ...earlier, operationIn: ({ draft }) => ({ kind: 'reject', draft, ...toSent(error) }) }
   }
 }

@@ -1,11 +1,13 @@
 /**
- * Single calls, commits and transactions run the same statements, and plan them again after a schema change. They share one
- * form, the `RowPlan`: a statement that the gateway has validated and routed, and that yields an executor operation for
- * each shard and attempt.
+ * Single calls, commits and transactions run the same statements. They share one form, the `RowPlan`: a statement that has been
+ * validated and routed for one version of its table, and that yields an executor operation for each shard.
+ *
+ * Planning is pure and synchronous, so it runs on the thread that executes the statement. Whatever needs the node, such as the
+ * generation of keys, the plan only describes, and its caller supplies (run-statements.ts).
  */
 
 import type { Table } from '../../../state/tables/catalog/tables.ts'
-import type { Effect, RowOperation } from '../../../state/tables/executor/program.ts'
+import type { Effect, OperationOf, RowOperation } from '../../../state/tables/executor/program.ts'
 import type { RelatedEffect } from '../../../state/tables/executor/relations/related-effect.ts'
 import type { Compared } from '../../../state/tables/executor/row-selection.ts'
 import type { OrderKey } from '../../../state/tables/filter/row-order.ts'
@@ -16,7 +18,7 @@ import type { Call } from '../call/call.ts'
 import type { RequestContent } from '../call/request-tags.ts'
 import { mergeRows } from '../reader/merge-replies.ts'
 import type { Route } from '../shards/shard-routing.ts'
-import type { PlannedShard, ShardAttempt } from '../store/shard-attempt.ts'
+import type { PlannedShard } from '../store/shard-attempt.ts'
 
 export type StatementResult = {
   /** The number of rows that were read or written. Null if rows were deleted without a view to count them. */
@@ -27,6 +29,21 @@ export type StatementResult = {
   /** The groups of an aggregate, one shard after another. */
   readonly groups?: readonly AggregateGroup[]
   readonly related?: RelatedEffect | undefined
+}
+
+/** The first of some consecutive generated keys. `onTakenKey` is set if no guard covers them, so that the executor must look them up. */
+export type GeneratedKeys = {
+  readonly firstKey: number
+  readonly onTakenKey: OperationOf<'put'>['onTakenKey']
+}
+
+/** The generated keys decide which shard gets each row, so all shards must use one range of `count` keys. */
+export type SharedKeys = {
+  readonly count: number
+  /** The first key that the transaction's preview has reported. */
+  readonly preferred: number | undefined
+  /** The shards that get a row if the keys begin at `firstKey`. It is never empty. */
+  readonly shardsFrom: (firstKey: number) => readonly number[]
 }
 
 /** A validated statement and its shards, which are the same in every attempt. */
@@ -40,42 +57,43 @@ export type RowPlan = Route & {
   readonly infersTag?: boolean
   /** The keys that the caller has chosen, and that could also be generated. */
   readonly givenKeys?: readonly number[]
-  /**
-   * Allocates the first generated key, once for all shards. It is set if the generated keys decide which shard gets
-   * each row.
-   */
-  readonly sharedFirstKey?: (() => Promise<number>) | undefined
-  /** Set with `sharedFirstKey`. The shards that get a row if the keys begin at `firstKey`. It is never empty. */
-  readonly shardsFrom?: (firstKey: number) => readonly number[]
+  /** Set if each shard needs its own range of generated keys. Returns the length of that range. */
+  readonly countNewKeys?: ((number: number) => number) | undefined
+  readonly sharedKeys?: SharedKeys | undefined
+  /** The rows have keys from `reserveIds`, which a client may have chosen since. */
+  readonly hasReservedKeys?: boolean
   /** Set for a statement with relations: the shards that it reads in its own table, and in each other table that it names. */
   readonly related?: readonly RelatedAccess[]
-  /** Set if the write cannot run in a frame now. Its handle then sends it again alone. */
-  readonly mustRunAlone?: boolean
-
+  /** Set for a delete by key that reads its rows only to count them. If they are not in memory, its handle sends it again alone. */
+  readonly countsByReading?: boolean
   /**
    * Set if the statement preserves the fields that it does not name. It must then be planned again after a field was
    * added.
    */
   readonly keepsNewFields?: boolean
-  /** Builds the operation for the attempt's shard. `firstKey` overrides the result of `sharedFirstKey`. */
-  operationIn(attempt: ShardAttempt, firstKey?: number): RowOperation | Promise<RowOperation>
+  /** Builds the operation for one shard. A plan with `countNewKeys` or `sharedKeys` needs `keys`. */
+  operationIn(shard: PlannedShard, keys?: GeneratedKeys): RowOperation
   /** Combines the effects of all shards, given in the order of `shards`, into the statement's result. */
   summarize(effects: readonly Effect[]): StatementResult
   /** Counts the rows of a single delete by key after it was applied. The shards must return their sequences. */
-  readonly countDeleted?: (effects: readonly Effect[]) => Promise<number | null>
+  readonly countDeleted?: (reader: Call['reader'], effects: readonly Effect[]) => Promise<number | null>
 }
 
-/** Validates a request against a table. It has no side effect, and throws only for an invalid request. */
-export type Planner = (call: Call, table: Table) => RowPlan
+/**
+ * Validates a request against a table. `related` has the other tables that the request names. It has no side effect, and throws
+ * only for an invalid request.
+ */
+export type Planner = (call: PlanContext, table: Table, related?: readonly Table[]) => RowPlan
 
-/** What the planning of a read uses of its call. The views' thread can supply it too. */
+/** What planning uses of its call. The views' thread can supply it too. */
 export type PlanContext = {
   readonly random: Pick<Call['random'], 'u32'>
   /** Absent on the views' thread, whose plans never reach another node. */
   readonly clusterVersion?: Call['clusterVersion']
+  /** Absent on the views' thread, which therefore cannot check the constraints that a handle declares. */
+  readonly catalog?: Pick<Call['catalog'], 'known'>
 }
-/** A plan that never waits and needs no part of the node, so a view can build it. Every read has such a plan. */
-export type PurePlan = Omit<RowPlan, 'operationIn'> & { operationIn(shard: PlannedShard): RowOperation }
+export type PurePlan = RowPlan
 
 /** How a client sees the result of a statement. */
 export type ResultShape = {

@@ -31,6 +31,8 @@ import { type FrameShard, planRevisionOf } from '../frames/frame.ts'
 import { refusalError } from '../reads/read-rows.ts'
 import { GatewayStore, runOnGateway } from '../store/gateway-store.ts'
 import { attemptOn, type ShardAttempt } from '../store/shard-attempt.ts'
+import { operationWithKeys, reserveIds } from './auto-ids.ts'
+import { fitsVersion } from './replanning.ts'
 import type { RowPlan } from './row-plan.ts'
 
 /** A write with more rows runs on the node's thread, so that they do not cross the threads twice. */
@@ -236,11 +238,30 @@ export class ShardAttempts {
     })
   }
 
-  /** Builds a statement's operations. Returns a promise if it spans shards, or must wait, for example to generate keys. */
-  operationsOf(call: Call, table: Table, plan: RowPlan): RowOperation[] | Promise<RowOperation[]> {
-    if (plan.shards.length !== 1)
-      return Promise.all(plan.shards.map(async (number) => plan.operationIn(this.on(call, table, number))))
-    const operation = plan.operationIn(this.on(call, table, plan.shards[0] as number))
+  /**
+   * Builds a statement's operations in the shards `numbers`. Returns a promise if it spans shards, or must wait for keys. Throws if
+   * the schema has changed since the statement was planned.
+   */
+  operationsOf(
+    call: Call,
+    table: Table,
+    plan: RowPlan,
+    numbers: readonly number[] = plan.shards,
+    firstKey?: number,
+  ): RowOperation[] | Promise<RowOperation[]> {
+    const { sharedKeys } = plan
+    if (sharedKeys !== undefined && firstKey === undefined)
+      return reserveIds(call, table, sharedKeys.count, sharedKeys.preferred).then((first) =>
+        this.operationsOf(call, table, plan, numbers, first),
+      )
+    const operationIn = (number: number): RowOperation | Promise<RowOperation> => {
+      const attempt = this.on(call, table, number)
+      if (!fitsVersion(plan, table, attempt.table)) throw refusalError(SCHEMA_CHANGED)
+      attempt.keepsNewFields ||= plan.keepsNewFields === true
+      return operationWithKeys(attempt, plan, firstKey)
+    }
+    if (numbers.length !== 1) return Promise.all(numbers.map(async (number) => operationIn(number)))
+    const operation = operationIn(numbers[0] as number)
     return operation instanceof Promise ? operation.then((one) => [one]) : [operation]
   }
 }

@@ -56,7 +56,7 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
     const problem = worded`${TABLE} '${table.name}' has no unique constraint on (${names.join(', ')}), which by requires`
     // Here generated IDs choose the shards, so every unique constraint includes the ID. `by` omits the ID, so it cannot
     // name one.
-    if (plan.sharedFirstKey !== undefined) refuse(problem)
+    if (plan.sharedKeys !== undefined) refuse(problem)
     const block = plan.summarize([]).rows as RowBlock
     if (by !== undefined) for (const row of versionsOf(block)) requireValues(row, fields)
     const assigned = update ? [] : given.map((own, at) => assignedFields(schema, own, generated[at] ?? []))
@@ -64,11 +64,11 @@ export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Plann
     return {
       ...plan,
       content: undefined,
-      async operationIn(attempt) {
-        const { draft, number } = attempt
+      operationIn(shard, keys) {
+        const { draft, number } = shard
         // The shard confirms the refusal, because an earlier attempt may have been applied before the constraint was dropped.
         if (by === undefined) return { kind: 'reject', draft, ...toSent(problem) }
-        const put = await plan.operationIn(attempt)
+        const put = plan.operationIn(shard, keys)
         assert(put.kind === 'put', 'a write of whole rows is a put')
         const { rows, partition, firstKey } = put
         const positions = byShard[number]

@@ -36,12 +36,8 @@ export function upsertDeclared(
     return {
       ...plan,
       content: undefined,
-      keepsNewFields: true,
       // While the write is under way, another handle may add a field and set it. The write is then planned again, and keeps that field too.
-      operationIn(attempt) {
-        attempt.keepsNewFields = true
-        return plan.operationIn(attempt)
-      },
+      keepsNewFields: true,
       summarize: (effects) => ({
         count: given.count,
         rows: returned === undefined ? given : inRequestOrder(table, given, effects),

@@ -28,7 +28,7 @@ import {
   toRows,
   withValues,
 } from '../../../state/tables/values/row-block.ts'
-import { type Call, partitionOf } from '../call/call.ts'
+import { partitionOf } from '../call/call.ts'
 import type { RequestContent } from '../call/request-tags.ts'
 import { requireLoaded } from '../reads/read-rows.ts'
 import {
@@ -39,18 +39,9 @@ import {
   shardNumbers,
   withCompositeKeys,
 } from '../shards/shard-routing.ts'
-import type { ShardAttempt } from '../store/shard-attempt.ts'
-import {
-  allocateRowIds,
-  consecutiveIds,
-  type GeneratedKeys,
-  generableKeys,
-  guardGiven,
-  guardReserved,
-  idsAsKeys,
-  reserveIds,
-} from './auto-ids.ts'
-import type { Planner, RowPlan, StatementResult } from './row-plan.ts'
+import type { PlannedShard } from '../store/shard-attempt.ts'
+import { consecutiveIds, generableKeys, idsAsKeys } from './auto-ids.ts'
+import type { GeneratedKeys, Planner, RowPlan, StatementResult } from './row-plan.ts'
 
 /** Converts the caller's rows, and validates them against the schema and the rules. */
 export type RowSource = (schema: Schema, rules: WriteRules) => Rows | RowBlock
@@ -92,7 +83,7 @@ type Put = OperationOf<'put'>
 const NO_OPERATIONS: ArrayOperations = new Map()
 
 export function insertRows(source: RowSource, options: InsertOptions = {}): Planner {
-  return (call, table) => {
+  return (_call, table) => {
     const { schema, properties, shardCount } = table
     const { partitionName = '' } = options
     const autoId = isEnabled(properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
@@ -108,7 +99,7 @@ export function insertRows(source: RowSource, options: InsertOptions = {}): Plan
     const isFree = constraintsOf(table).unique.length === 0
     return shardCount === 1 || hasCompositeKey(schema)
       ? withIdsByShard(isFree ? { ...insertion, options: { ...options, onConflict: 'replace' } } : insertion)
-      : withSharedKeys(call, insertion)
+      : withSharedKeys(insertion)
   }
 }
 
@@ -134,10 +125,8 @@ export function upsertRows(source: RowSource, options: UpsertOptions = {}): Plan
       !keepsPartitions && arrays.length === 0 && keptFields(tableLayoutOf(table), rows.values).length === 0
     if (isComplete && (table.loaded === null || (shardCount > 1 && shardKeyOf(schema) === null))) return whole
     const route = routeRows(table, rows)
-    const operationIn: RowPlan['operationIn'] = (attempt) => {
-      const { draft, number } = attempt
-      requireLoaded(attempt.table)
-      guardGiven(attempt, whole.givenKeys ?? [])
+    const operationIn: RowPlan['operationIn'] = ({ draft, number, table: current }) => {
+      requireLoaded(current)
       const own = rowsInShard(route, rows, number)
       const positions = route.byShard[number]
       return { kind: 'merge', draft, rows: own, positions, partition, keepsPartitions, arrays, returned }
@@ -161,11 +150,11 @@ function contentOf({ table: { schema }, rows, parameters }: Insertion): RequestC
 
 /** Builds the `put` operation for one shard. `rows` are only the rows of that shard. */
 function putOf(
-  { draft, number }: ShardAttempt,
+  { draft, number }: PlannedShard,
   { partition, options }: Insertion,
   route: RowRoute,
   rows: RowBlock,
-  keys?: Partial<GeneratedKeys>,
+  keys?: GeneratedKeys,
 ): Put {
   const { onConflict = 'replace', returned } = options
   const positions = onConflict === 'ignore' ? route.byShard[number] : undefined
@@ -192,15 +181,8 @@ function withGivenKeys(insertion: Insertion, isReserved: boolean): RowPlan {
     shardValues: route.shardValues,
     content: () => contentOf(insertion),
     givenKeys,
-    operationIn(attempt) {
-      const own = rowsInShard(route, rows, attempt.number)
-      if (isReserved)
-        return guardReserved(attempt, own).then((onTakenKey) =>
-          putOf(attempt, insertion, route, own, { onTakenKey }),
-        )
-      guardGiven(attempt, givenKeys)
-      return putOf(attempt, insertion, route, own)
-    },
+    hasReservedKeys: isReserved,
+    operationIn: (shard) => putOf(shard, insertion, route, rowsInShard(route, rows, shard.number)),
     summarize: (effects) => inserted(rows, effects),
   }
 }
@@ -209,10 +191,9 @@ function withGivenKeys(insertion: Insertion, isReserved: boolean): RowPlan {
  * Plans an insert whose generated keys decide the shard of each row. All shards must use the same range of keys, so
  * none of them can allocate another after a conflict.
  */
-function withSharedKeys(call: Call, insertion: Insertion): RowPlan {
+function withSharedKeys(insertion: Insertion): RowPlan {
   const { table, rows, options } = insertion
   const unchecked = { ...insertion, options: { returned: options.returned } }
-  let shared: Promise<number> | undefined
   let latest: { readonly first: number; readonly keyed: RowBlock; readonly route: RowRoute } | undefined
   const from = (first: number): NonNullable<typeof latest> => {
     if (latest?.first === first) return latest
@@ -225,18 +206,16 @@ function withSharedKeys(call: Call, insertion: Insertion): RowPlan {
     shardValues: null,
     content: () => contentOf(insertion),
     infersTag: true,
-    sharedFirstKey: () => (shared ??= reserveIds(call, table, rows.count, options.firstKey)),
-    shardsFrom: (firstKey) => (rows.count === 0 ? [0] : from(firstKey).route.shards),
-    async operationIn(attempt, firstKey) {
-      assert(firstKey !== undefined, 'the caller passes the shared first key')
-      const { keyed, route } = from(firstKey)
-      const own = route.shards.includes(attempt.number)
-        ? rowsInShard(route, keyed, attempt.number)
-        : EMPTY_BLOCK
-      return putOf(attempt, unchecked, route, own, {
-        firstKey,
-        onTakenKey: await guardReserved(attempt, own),
-      })
+    hasReservedKeys: true,
+    sharedKeys: {
+      count: rows.count,
+      preferred: options.firstKey,
+      shardsFrom: (firstKey) => (rows.count === 0 ? [0] : from(firstKey).route.shards),
+    },
+    operationIn(shard, keys = assert.fail('the caller passes the shared keys')) {
+      const { keyed, route } = from(keys.firstKey)
+      const own = route.shards.includes(shard.number) ? rowsInShard(route, keyed, shard.number) : EMPTY_BLOCK
+      return putOf(shard, unchecked, route, own, keys)
     },
     summarize: (effects) => inserted(from((effects[0] as Effect).result).keyed, effects),
   }
@@ -250,19 +229,18 @@ function withIdsByShard(insertion: Insertion): RowPlan {
   const { table, rows, options } = insertion
   const route = table.shardCount === 1 ? routeKeys(table, []) : routeRows(table, rows)
   const { shards, shardValues, byShard } = route
+  const { firstKey } = options
+  const reported = firstKey === undefined ? undefined : ({ firstKey, onTakenKey: 'replan' } as const)
   return {
     shards,
     shardValues,
     content: () => contentOf(insertion),
     infersTag: true,
-    async operationIn(attempt) {
-      const own = rowsInShard(route, rows, attempt.number)
-      const keys: GeneratedKeys =
-        options.firstKey === undefined
-          ? await allocateRowIds([attempt], own.count)
-          : { firstKey: options.firstKey, onTakenKey: 'replan' }
+    countNewKeys: reported === undefined ? (number) => byShard[number]?.length ?? rows.count : undefined,
+    operationIn(shard, keys = reported ?? assert.fail('the caller generates the keys')) {
+      const own = rowsInShard(route, rows, shard.number)
       return putOf(
-        attempt,
+        shard,
         insertion,
         route,
         withIds(table, own, consecutiveIds(keys.firstKey, own.count)),

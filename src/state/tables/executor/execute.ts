@@ -92,7 +92,7 @@ export function* runOnDrafts(
   }
 }
 
-function* runStatement(
+export function* runStatement(
   { operations, previewedMs }: ProgramStatement,
   drafts: readonly Draft[],
   keeper: ReferenceKeeper | null,
