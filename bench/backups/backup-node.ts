@@ -51,11 +51,6 @@ export class BackupNode {
     return this.#process.pid
   }
 
-  /** The number of object store requests that the node has repeated, among its recent log lines. */
-  get retries(): number {
-    return this.#process.log.split('object store request failed').length - 1
-  }
-
   start(): Promise<void> {
     return this.#process.start()
   }

@@ -15,12 +15,12 @@ import { parseIndexFile } from '../../src/server/views/vector-indexes/index-file
 import { numberOption } from '../../tools/number-option.ts'
 import { cpuMicroseconds } from '../probes/process-usage.ts'
 import { printRows, type Row } from '../stores/own-node.ts'
-import { batchesOf } from '../tables/indexed-table.ts'
 import { BackupNode, DATA_DIRECTORY, SCRATCH, writeRandomKeys } from './backup-node.ts'
 import { MemoryS3 } from './memory-s3.ts'
 
 /** Long vectors and a sparse graph give the most bytes of index per second of its build. */
 const TABLE = { dimension: 2_048, vectorIndex: { M: 4, efConstruction: 8 } } as const
+const BATCH_ROWS = 2_000
 const IDLE = { windowMs: 1_000, cpuShareMax: 0.1 }
 
 const { values } = parseArgs({
@@ -45,8 +45,13 @@ async function load(db: Database): Promise<void> {
   const table = await db.tables.create('vectors', TABLE)
   const noise = Float32Array.from({ length: 2 ** 22 }, () => Math.random() - 0.5)
   const vectorAt = (start: number): Float32Array => noise.slice(start, start + TABLE.dimension)
-  for (const ids of batchesOf(0, rowCount))
-    await table.insert(ids.map((id) => ({ id, vector: vectorAt(randomInt(noise.length - TABLE.dimension)) })))
+  for (let first = 0; first < rowCount; first += BATCH_ROWS)
+    await table.insert(
+      Array.from({ length: Math.min(BATCH_ROWS, rowCount - first) }, (_, at) => ({
+        id: first + at,
+        vector: vectorAt(randomInt(noise.length - TABLE.dimension)),
+      })),
+    )
   const indexedRows = (): number =>
     Math.max(
       0,

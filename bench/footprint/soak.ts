@@ -6,7 +6,8 @@
  *   node bench/footprint/soak.ts [--minutes 30] [--windows 20] [--keys 100000]
  *
  * A metric counts as growing if its slope, less its uncertainty, exceeds 5% of its mean per hour (descriptors: one per
- * hour; p99 latency: 25% over the whole run). A short run shows that the test works, not that there is no leak.
+ * hour; p99 latency: 25% over the whole run), and the script then exits with 1.
+ * A short run shows that the test works, not that there is no leak.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { mkdtemp, rm } from 'node:fs/promises'
@@ -96,7 +97,9 @@ function checkGrowth(found: readonly Window[]): readonly Row[] {
     unit: string,
   ): Row => {
     const { mean, slope, uncertainty } = lineOf(of)
-    const verdict = slope - uncertainty > growthMax(mean) ? 'GROWS' : 'does not grow'
+    const grows = slope - uncertainty > growthMax(mean)
+    if (grows) process.exitCode = 1
+    const verdict = grows ? 'GROWS' : 'does not grow'
     const growth = `${slope.toFixed(2)} ± ${uncertainty.toFixed(2)} ${unit} per hour`
     return [
       what,

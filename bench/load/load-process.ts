@@ -5,7 +5,7 @@ import { createRespRequests, LOAD_TESTS, type RequestWords } from '../../src/dri
 import { startLoad } from '../../src/drills/bench/run-load.ts'
 import { cpuMicroseconds, residentMib } from '../probes/process-usage.ts'
 import { createEtcdRequests } from './etcd-requests.ts'
-import { CONNECTION, type LoadAnswer, type LoadFigures, type LoadTask } from './load-task.ts'
+import type { LoadAnswer, LoadFigures, LoadTask } from './load-task.ts'
 
 process.on('disconnect', () => process.exit(0))
 process.on('message', (task: LoadTask) => {
@@ -21,12 +21,11 @@ function answer(message: LoadAnswer): void {
 
 async function runTask(task: LoadTask): Promise<LoadFigures> {
   const cpuUs = { begin: 0, end: 0 }
-  const { host, port, user, password = null, clients, pipeline, extent, pids } = task
+  const { host, port, clients, pipeline, extent, pids } = task
   const outcome = await startLoad({
     host,
     port,
-    user,
-    password,
+    password: null,
     clients,
     pipeline,
     extent,
@@ -63,10 +62,7 @@ function requestFactory(task: LoadTask): (client: number) => Requests {
       seed: client,
     }
     if (protocol === 'redis') {
-      const words: RequestWords =
-        typeof test === 'string'
-          ? LOAD_TESTS[test]
-          : () => test.map((word) => word.replace(CONNECTION, String(client)))
+      const words: RequestWords = typeof test === 'string' ? LOAD_TESTS[test] : () => test
       return createRespRequests({ ...common, words, ...(fence === undefined ? {} : { fence }) })
     }
     assert(test === 'set' || test === 'get', 'the etcd load supports only put and range')

@@ -2,16 +2,10 @@
 import type { Fence, LoadTest } from '../../src/drills/bench/resp-requests.ts'
 import type { Figures } from '../reports/rounds.ts'
 
-/** In a command's arguments, this placeholder is replaced by the connection's number. */
-export const CONNECTION = '<connection>'
-
 export type LoadTask = {
   readonly protocol: 'redis' | 'etcd'
   readonly host: string
   readonly port: number
-  /** Redis only. */
-  readonly user?: string
-  readonly password?: string
   /** A test name, or a command with its arguments (Redis only). */
   readonly test: LoadTest | readonly string[]
   readonly clients: number

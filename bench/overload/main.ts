@@ -1,6 +1,6 @@
 /**
  * Runs bulk clients against three real nodes, beside an ordinary client, and exits with 1 if any client saw an error or
- * the cluster held an election. Each case gets a new cluster. bench/README.md describes the flags.
+ * the cluster held an election. Each case gets a new cluster. bench/keys.md describes the flags.
  */
 import assert from 'node:assert/strict'
 import { once } from 'node:events'

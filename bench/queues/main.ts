@@ -2,20 +2,16 @@
  * `db.queues` beside BullMQ, Graphile Worker and pg-boss, with every add synced to disk. Needs bench/application/setup.sh.
  *
  *   node bench/queues/main.ts [--only exactlyOnce,holdfast,bullHoldfast,graphile,boss,bossNotify,bullRedis] [--before 0.10.0]
- *     [--backlogs 1000,100000,1000000] [--rounds 3] [--seconds 10] [--profile DIRECTORY]
- *
- * With `--only`, it skips the backlogs.
+ *     [--rounds 3] [--seconds 10] [--profile DIRECTORY]
  */
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
-import { connect, type Queue } from '../../src/index.ts'
 import { holdfastServer, type MeasuredServer, postgresServer, redisServer } from '../application/servers.ts'
 import { choose } from '../choose.ts'
-import { short } from '../reports/markdown.ts'
-import type { Figures, StoreRounds } from '../reports/rounds.ts'
-import { type Build, buildsOf, commonFlags, flag, numberList, startBenchmark } from '../runner/benchmark.ts'
+import type { Figures } from '../reports/rounds.ts'
+import { type Build, buildsOf, commonFlags, startBenchmark } from '../runner/benchmark.ts'
 import { runCallers } from '../runner/callers.ts'
 import { takeTurns } from '../runner/compare.ts'
 import {
@@ -40,14 +36,11 @@ type Subject = {
 const DELAY_JOBS = 100
 const DELAY_INTERVAL_MS = 10
 const WARM_UP_MS = 3_000
-const BACKLOG_MS = 2_000
-const FILL_BATCH = 1_000
 const TEXT = 'v'.repeat(100)
 
 const { values } = parseArgs({
   options: {
     ...commonFlags(3, 10),
-    backlogs: flag('1000,100000,1000000'),
     only: { type: 'string' },
     before: { type: 'string' },
     profile: { type: 'string' },
@@ -98,32 +91,6 @@ async function measure(
   }
 }
 
-/** Each handler adds a job, so the backlog keeps its size. */
-async function cycleJobs(queue: Queue<Payload>, server: MeasuredServer): Promise<Figures> {
-  let jobs = 0
-  const startUs = server.cpuUs()
-  const worker = queue.work(() => queue.add(payload()).then(() => jobs++), { concurrency: CONCURRENCY })
-  await sleep(BACKLOG_MS)
-  await worker.stop()
-  return { serverUs: (server.cpuUs() - startUs) / jobs, memoryMib: server.memoryMib() }
-}
-
-/** Each backlog has its own node. */
-async function measureBacklogs(): Promise<StoreRounds> {
-  const nodes = []
-  for (const waiting of numberList('--backlogs', values.backlogs)) {
-    console.error(`a backlog of ${waiting} jobs`)
-    const server = running.use(await holdfastServer(values.profile))
-    const queue = running.use(await connect(server.url)).queues.get<Payload>('backlog')
-    for (let missing = waiting; missing > 0; missing -= FILL_BATCH)
-      await Promise.all(Array.from({ length: Math.min(missing, FILL_BATCH) }, () => queue.add(payload())))
-    nodes.push({ name: `${short(waiting)} waiting`, server, queue })
-  }
-  // An unmeasured round warms the nodes up.
-  for (const { queue, server } of nodes) await cycleJobs(queue, server)
-  return takeTurns('Backlog', nodes, rounds, ({ queue, server }) => cycleJobs(queue, server))
-}
-
 function subjectsOf({ name, checkout }: Build): Subject[] {
   const start = (): Promise<MeasuredServer> =>
     holdfastServer(values.profile, join(checkout, 'src/cli/main.js'))
@@ -152,4 +119,4 @@ const jobs = await takeTurns('Jobs', subjects, rounds, ({ id, driver, start }, r
   const warmUpMs = Math.min(ms, round === 0 ? WARM_UP_MS : WARM_UP_MS / 3)
   return measure(driver, servers.get(start) as MeasuredServer, `${id}${round}`, warmUpMs)
 })
-report('queues', { Jobs: jobs, ...(values.only === undefined ? { Backlog: await measureBacklogs() } : {}) })
+report('queues', { Jobs: jobs })

@@ -22,24 +22,17 @@ function ratioCell(stores: StoreRounds, [ours, theirs]: Pair, figure: Figure): s
   return ratioSpread(ratioByRound(valuesOf(stores[ours], figure), valuesOf(stores[theirs], figure)))
 }
 
-/** One load, with a row for each store and a column for each measured figure. Unless `against` is null, the last column divides the first figure by that store's. */
-export function renderLoad(
-  load: string,
-  stores: StoreRounds,
-  against: string | null = Object.keys(stores).at(-1) ?? '',
-): string {
+/** One load, with a row for each store and a column for each measured figure. The last column divides the first figure by the last store's. */
+export function renderLoad(load: string, stores: StoreRounds): string {
+  const against = Object.keys(stores).at(-1) ?? ''
   const figures = FIGURES.filter((figure) => valuesOf(Object.values(stores).flat(), figure).length > 0)
   const [first = 'perSecond'] = figures
   return table(
-    [
-      load,
-      ...figures.map((figure) => FIGURE_TITLES[figure]),
-      ...(against === null ? [] : [`${FIGURE_TITLES[first]} ÷ ${against}`]),
-    ],
+    [load, ...figures.map((figure) => FIGURE_TITLES[figure]), `${FIGURE_TITLES[first]} ÷ ${against}`],
     Object.keys(stores).map((store) => [
       store,
       ...figures.map((figure) => medianCell(stores, store, figure)),
-      ...(against === null ? [] : [store === against ? '' : ratioCell(stores, [store, against], first)]),
+      store === against ? '' : ratioCell(stores, [store, against], first),
     ]),
   )
 }

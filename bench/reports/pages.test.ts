@@ -6,11 +6,9 @@ import { describe, it } from 'node:test'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { readRuns, saveRun, startRun } from '../results.ts'
 import { renderFigure, renderLoad } from './comparison.ts'
-import { keyGoals } from './goals.ts'
 import { fillBlock } from './markdown.ts'
 import { renderPages } from './pages.ts'
 import { type Figures, ratioByRound, summarize } from './rounds.ts'
-import { targetTable } from './targets.ts'
 
 const rates = (...values: number[]): Figures[] => values.map((perSecond) => ({ perSecond }))
 
@@ -58,16 +56,6 @@ describe('a comparison', () => {
       ['holdfast-1', 'redis-always'],
     ])
     assert.match(text, /^\| SET \| 40 \| 100 \| 0\.40× \(0\.20–0\.44\) \|\n\| GET \| 7\.00 \| – \| – \|$/m)
-  })
-
-  it('has a verdict for each goal', () => {
-    const text = targetTable(keyGoals({ SET: sets }))
-    assert.match(text, /^\| SET\/s ÷ Redis `always` \| ≥ 0\.6 \| 0\.40 \| \*\*missed\*\* \|$/m)
-    assert.match(text, /^\| SET\/s ÷ Kvrocks \| ≥ 2 \| – \| not measured \|$/m)
-    assert.match(
-      targetTable(keyGoals({ SET: { ...sets, 'holdfast-1': rates(60, 60, 60) } })),
-      /\| 0\.60 \| met \|/,
-    )
   })
 })
 

@@ -9,12 +9,11 @@ import { withRequestSignal } from '../application/request-signal.ts'
 import { type Extent, type Outcome, runCallers } from '../runner/callers.ts'
 import { answerTasks } from '../runner/task-process.ts'
 import type { Postgres } from '../stores/postgres.ts'
-import { handoffCalls } from './handoffs.ts'
 import { holdfastStore } from './holdfast-store.ts'
 import { CALLERS, type CallName, type Calls, loadChat } from './workload.ts'
 
 export type Setup = {
-  readonly name: 'open' | 'shared' | 'connect' | 'postgres' | 'sqlite' | 'handoffs'
+  readonly name: 'open' | 'shared' | 'connect' | 'postgres' | 'sqlite'
   /** The checkout or release of Holdfast. */
   readonly checkout: string
   /** The server's URL, or a path for the data. */
@@ -29,7 +28,6 @@ const { name, checkout, location, users, hasSignals } = JSON.parse(process.argv[
 let postgres: Postgres | undefined
 
 async function start(): Promise<Calls> {
-  if (name === 'handoffs') return handoffCalls(location)
   if (name === 'sqlite') return loadChat((await import('./sql-stores.ts')).sqliteStore(location), users)
   if (name === 'postgres') {
     const { GENERIC_PLANS, Postgres: Pool } = await import('../stores/postgres.ts')

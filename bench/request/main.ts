@@ -2,7 +2,7 @@
  * A whole request, one chat turn, on Holdfast and on PostgreSQL with pgvector; its single calls also on SQLite. Needs
  * bench/application/setup.sh.
  *
- *   node bench/request/main.ts [--only open,shared,connect,sqlite,handoffs,postgres] [--loads turns,turn,get,gets,…]
+ *   node bench/request/main.ts [--only open,shared,connect,sqlite,postgres] [--loads turns,turn,get,gets,…]
  *     [--before 0.10.0] [--no-signals] [--rounds 3] [--seconds 10] [--warm-up 12000] [--users 128] [--busy] [--profile DIRECTORY]
  *
  * `--seconds` applies to the turns of 32 callers; a load with one writer runs for at most a second, and one of reads for 0.4 s.
@@ -44,7 +44,6 @@ const TITLES: Readonly<Record<Setup['name'], string>> = {
   shared: 'shared',
   connect: 'connect()',
   sqlite: 'SQLite',
-  handoffs: 'Empty handoffs',
   postgres: POSTGRES,
 }
 const HANDLES = ['open', 'shared', 'connect']
@@ -108,10 +107,9 @@ async function start(
         resizePool: name === 'postgres' ? (size) => void (poolSize = size) : undefined,
         run: (extent) => child.run({ ...extent, call, callers, poolSize }),
       }
-      // SQLite is synchronous, and the handoffs are the floor for one caller.
+      // SQLite is synchronous, so it runs only the loads of one caller.
       const applies =
-        (child.firstMessage as CallName[]).includes(call) &&
-        (callers === 1 || (name !== 'sqlite' && name !== 'handoffs'))
+        (child.firstMessage as CallName[]).includes(call) && (callers === 1 || name !== 'sqlite')
       return applies ? [contender] : []
     },
   }

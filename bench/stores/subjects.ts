@@ -108,8 +108,8 @@ export async function startSubjects(wanted: readonly SubjectName[]): Promise<Sta
 }
 
 /** A worker blocks during a sync, so the default of 8 workers would limit group commit to 8 writes. */
-export function startKvrocks(settings: Readonly<Record<string, string>> = {}): Promise<RunningRedis> {
-  return startPeer('kvrocks', { 'rocksdb.write_options.sync': 'yes', workers: '64', ...settings })
+function startKvrocks(): Promise<RunningRedis> {
+  return startPeer('kvrocks', { 'rocksdb.write_options.sync': 'yes', workers: '64' })
 }
 
 function singleServer(name: SubjectName, server: RunningRedis): Started {

@@ -4,7 +4,6 @@ import { closeSync, existsSync, mkdirSync, openSync, readSync, renameSync, write
 import { dirname, join } from 'node:path'
 import {
   DIMENSION as PICTURE_DIMENSION,
-  picture,
   readPictures,
 } from '../../test/integration/real-data/fashion-mnist.ts'
 import { CLUSTERED_DIMENSION, clusteredVectors } from './clustered.ts'
@@ -19,7 +18,6 @@ export type Scope = keyof typeof PERCENTS
 const FILTER_CONSTANTS = 999_999
 const BATCH_ROWS = 1_000
 const TEXT_ROWS = 100_000
-const TEXT_SAMPLE_STRIDE = 4
 const CLUSTERED_ROWS = 1_000_000
 const WIDE_ROWS = 500_000
 /** The number of values of `rankOf`. */
@@ -31,10 +29,8 @@ type Vectors = { readonly stored: Float32Array; readonly queries: Float32Array }
 
 const SOURCES = {
   'fashion-mnist': (): Vectors => readPictures(),
-  'fashion-mnist-correlated': (): Vectors => correlateWithFilter(readPictures()),
   wordnet: (): Promise<Vectors> => embedGlosses(QUERIES),
   'wordnet-half': (): Promise<Vectors> => embedGlosses(QUERIES, (at) => at < TEXT_ROWS / 2),
-  'wordnet-sample': (): Promise<Vectors> => embedGlosses(QUERIES, (at) => at % TEXT_SAMPLE_STRIDE === 0),
   clustered: (): Vectors => ({
     stored: clusteredVectors('rows', CLUSTERED_ROWS),
     queries: clusteredVectors('queries', QUERIES),
@@ -51,8 +47,6 @@ export type DataSet = {
   readonly dimension: number
   /** Whether filtered searches are measured too. */
   readonly hasFilter: boolean
-  /** The page omits its unfiltered searches, which repeat those of another data set. */
-  readonly isFilterOnly?: boolean
   /** The table has the columns of tenant-filters.ts instead of `share`. */
   readonly hasTenants?: boolean
 }
@@ -67,14 +61,6 @@ export const DATA_SETS = {
     dimension: PICTURE_DIMENSION,
     hasFilter: true,
   },
-  correlated: {
-    title: 'Fashion-MNIST, correlated filter',
-    source: 'fashion-mnist-correlated',
-    rows: 60_000,
-    dimension: PICTURE_DIMENSION,
-    hasFilter: true,
-    isFilterOnly: true,
-  },
   text: { title: 'Text', source: 'wordnet', rows: TEXT_ROWS, dimension: TEXT_DIMENSION, hasFilter: true },
   'text-50k': {
     title: 'Text 50k',
@@ -87,14 +73,6 @@ export const DATA_SETS = {
   '100k': { ...clustered, title: 'Clustered 100k', rows: 100_000 },
   '1m': { ...clustered, title: 'Clustered 1M', rows: CLUSTERED_ROWS },
 } as const satisfies Readonly<Record<string, DataSet>>
-
-/** Takes a quarter of the time of Text to embed. */
-export const TEXT_SAMPLE: DataSet = {
-  ...DATA_SETS.text,
-  title: 'Text sample',
-  source: 'wordnet-sample',
-  rows: TEXT_ROWS / TEXT_SAMPLE_STRIDE,
-}
 
 const wide = { dimension: TEXT_DIMENSION, hasFilter: true } as const
 
@@ -166,8 +144,7 @@ export function rankOf(row: number): number {
   return Math.floor(((Math.imul(row, SCATTER) >>> 0) / 2 ** 32) * RANKS)
 }
 
-export function scopesOf({ hasFilter, isFilterOnly }: DataSet): readonly Scope[] {
-  if (isFilterOnly === true) return ['all', 'filtered']
+export function scopesOf({ hasFilter }: DataSet): readonly Scope[] {
   return hasFilter ? (Object.keys(PERCENTS) as Scope[]) : ['all']
 }
 
@@ -189,22 +166,6 @@ function wideVectors(rows: number): Vectors {
     stored: clusteredVectors('rows', rows, TEXT_DIMENSION),
     queries: clusteredVectors('queries', QUERIES, TEXT_DIMENSION),
   }
-}
-
-/** Reorders the images so that the filter admits the brightest ones, which are far from most queries: the hard case for a graph. */
-function correlateWithFilter({ stored, queries }: Vectors): Vectors {
-  const rows = Array.from({ length: stored.length / PICTURE_DIMENSION }, (_, row) => row)
-  const brightness = rows.map((row) => picture(stored, row).reduce((sum, pixel) => sum + pixel, 0))
-  const admittedCount = rows.filter((row) => shareOf(row) < PERCENTS.filtered).length
-  const brightestFirst = rows.toSorted((a, b) => (brightness[b] as number) - (brightness[a] as number))
-  const bright = new Set(brightestFirst.slice(0, admittedCount))
-  const [admitted, excluded] = [rows.filter((row) => bright.has(row)), rows.filter((row) => !bright.has(row))]
-  const reordered = new Float32Array(stored.length)
-  for (const row of rows) {
-    const source = (shareOf(row) < PERCENTS.filtered ? admitted : excluded).pop() ?? assert.fail()
-    reordered.set(picture(stored, source), row * PICTURE_DIMENSION)
-  }
-  return { stored: reordered, queries }
 }
 
 export function rawMib({ rows, dimension }: DataSet): number {

@@ -1,11 +1,10 @@
-/** The results of a vector run, and the ratios between its stores. A ratio never combines two runs or two recall targets. */
-
+/** The results of a vector run, and their conversion to a comparison. */
 import { LATEST_RELEASE } from '../../tools/previous-release.ts'
-import { type StoreRounds, type Summary, summarize } from '../reports/rounds.ts'
+import type { StoreRounds } from '../reports/rounds.ts'
 import type { Comparison, RunRecord } from '../results.ts'
-import { type DataSetName, PERCENTS, type Scope } from './data-set.ts'
+import { PERCENTS, type Scope } from './data-set.ts'
 import type { SearchCost } from './store-task.ts'
-import { STORES, type StoreName } from './stores.ts'
+import type { StoreName } from './stores.ts'
 
 const RECALL_TARGETS = [0.99, 0.98, 0.95, 0.9, 0.8, 0] as const
 
@@ -49,10 +48,6 @@ export type VectorRun = RunRecord & {
   readonly stores: Partial<Record<StoreName, StoreOutcome>>
 }
 
-export type VectorResults = Readonly<Record<DataSetName, readonly VectorRun[]>>
-
-export type Measure = 'rateOne' | 'rateEight' | 'cpuUs' | 'buildSeconds' | 'memoryMib'
-
 /** The highest target that every sweep reaches. */
 export function commonTarget(sweeps: readonly (readonly SweepPoint[])[]): number {
   return (
@@ -61,68 +56,9 @@ export function commonTarget(sweeps: readonly (readonly SweepPoint[])[]): number
   )
 }
 
-/** The newest run that has all of these stores. */
-export function runWith(runs: readonly VectorRun[], ...stores: readonly StoreName[]): VectorRun | undefined {
-  return runs.findLast((run) => stores.every((store) => store in run.stores))
-}
-
-/** A run that reuses earlier builds has no build or restart times. */
-export function runsMeasuring(runs: readonly VectorRun[], measure: Measure): readonly VectorRun[] {
-  const isReused = ({ stores }: VectorRun) =>
-    Object.values(stores).some((one) => 'build' in one && one.build === null)
-  return measure === 'buildSeconds' ? runs.filter((run) => !isReused(run)) : runs
-}
-
-export function figuresOf(run: VectorRun | undefined, store: StoreName): StoreFigures | undefined {
-  const outcome = run?.stores[store]
+export function figuresOf(run: VectorRun, store: StoreName): StoreFigures | undefined {
+  const outcome = run.stores[store]
   return outcome === undefined || 'failure' in outcome ? undefined : outcome
-}
-
-export function targetOf(run: VectorRun | undefined, store: StoreName, scope: Scope): number | null {
-  return figuresOf(run, store)?.[scope]?.target ?? null
-}
-
-/** From the newest run of the store. */
-export function defaultsOf(
-  runs: readonly VectorRun[],
-  store: StoreName,
-  scope: Scope,
-): SearchFigures['defaults'] {
-  return figuresOf(runWith(runs, store), store)?.[scope]?.defaults
-}
-
-/** Why the newest run of a store has no figures; null if it has them, or if there is no such run. */
-export function failureOf(runs: readonly VectorRun[], store: StoreName): string | null {
-  const run = runWith(runs, store)
-  const outcome = run?.stores[store]
-  if (run === undefined || outcome === undefined || !('failure' in outcome)) return null
-  return outcome.failure === 'timeout' ? `timeout (${run.timeoutSeconds} s)` : 'failed'
-}
-
-/** The median of the rounds, or null if it was not measured. */
-export function medianOf(
-  runs: readonly VectorRun[],
-  store: StoreName,
-  scope: Scope,
-  measure: Measure,
-): number | null {
-  const values = samples(figuresOf(runWith(runsMeasuring(runs, measure), store), store), scope, measure)
-  return values.length === 0 ? null : summarize(values).median
-}
-
-/** Summarises the ratios within each round. */
-export function ratioOf(
-  runs: readonly VectorRun[],
-  store: StoreName,
-  peer: StoreName,
-  scope: Scope,
-  measure: Measure,
-): Summary | null {
-  const run = runWith(runsMeasuring(runs, measure), store, peer)
-  const ours = samples(figuresOf(run, store), scope, measure)
-  const theirs = samples(figuresOf(run, peer), scope, measure)
-  const ratios = ours.slice(0, theirs.length).map((value, round) => value / (theirs[round] as number))
-  return ratios.length === 0 ? null : summarize(ratios)
 }
 
 /** The searches of one client as a comparison, whose loads are the scopes. Its method names the lowest recall target. */
@@ -152,20 +88,4 @@ export function searchComparison({
     loads,
     method: `${rounds} rounds of ${seconds} s, one caller, a recall of at least ${recall}`,
   }
-}
-
-function samples(figures: StoreFigures | undefined, scope: Scope, measure: Measure): readonly number[] {
-  if (figures === undefined) return []
-  if (measure === 'buildSeconds')
-    return scope === 'all' && figures.build !== null ? [figures.build.seconds] : []
-  if (measure === 'memoryMib') return scope === 'all' ? [figures.memoryMib] : []
-  return (figures[scope]?.rounds ?? []).map(
-    ({ one, eight }) => ({ rateOne: one.perSecond, rateEight: eight.perSecond, cpuUs: one.cpuUs })[measure],
-  )
-}
-
-/** A store's name in a report. Saved results name the release that they measured, which may no longer be the previous one. */
-export function titleOf(results: VectorResults, store: StoreName): string {
-  const released = runWith(Object.values(results).flat(), store)?.released
-  return STORES[store].title.replace(LATEST_RELEASE.name, released ?? LATEST_RELEASE.name)
 }

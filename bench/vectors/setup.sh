@@ -10,16 +10,13 @@ npm ci --prefix test/compatibility/retrieval --loglevel=error
 mkdir -p .programs/vector-peers
 cd .programs/vector-peers
 architecture="$(node -p process.arch)"
-# Optional dependencies are omitted because LanceDB's are large, so the native packages are listed by name.
+# Optional dependencies are omitted, so zvec's native package is listed by name.
 cat > package.json <<JSON
 {
   "private": true,
   "dependencies": {
-    "@lancedb/lancedb": "0.41.0",
-    "@lancedb/lancedb-linux-$architecture-gnu": "0.41.0",
     "@zvec/zvec": "0.7.0",
-    "@zvec/bindings-linux-$architecture": "0.7.0",
-    "apache-arrow": "21.2.0"
+    "@zvec/bindings-linux-$architecture": "0.7.0"
   }
 }
 JSON

@@ -57,11 +57,6 @@ export const STORES = {
     driver: async () => (await libraryDrivers('released')).library,
   },
   zvec: { title: 'zvec', server: null, driver: async () => (await import('./stores/zvec.ts')).zvec },
-  lancedb: {
-    title: 'LanceDB',
-    server: null,
-    driver: async () => (await import('./stores/lancedb.ts')).lancedb,
-  },
 } as const satisfies Readonly<Record<string, Store>>
 
 export type StoreName = keyof typeof STORES

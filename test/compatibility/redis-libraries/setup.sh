@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the libraries and servers that this folder and the BullMQ example use. `setup.sh all` adds Valkey and Kvrocks,
-# for IMPORT_FULL=1 and bench/keys/redis-types.ts.
+# for IMPORT_FULL=1.
 set -euo pipefail
 cd "$(dirname "$0")/../../.."
 

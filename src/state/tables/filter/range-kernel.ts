@@ -1,6 +1,6 @@
 /**
  * Tests a full block of numbers against a range with WebAssembly SIMD. Including the copies, that is several times as fast as a loop
- * in JavaScript (bench/vectors/scans.ts).
+ * in JavaScript.
  *
  * Failure model: tables without vectors must also work on a host that lacks SIMD or the address space for a WebAssembly memory.
  * There, the caller uses its own loop.
