@@ -5,11 +5,9 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type { Database } from '../../src/index.ts'
+import { connect, type Database } from '../../src/index.ts'
 import { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
 import { MAIN } from '../../test/support/cli-main.ts'
-import { checkoutOf, connectOf } from '../../tools/previous-release.ts'
-import { PROJECT_ROOT } from '../../tools/source-files.ts'
 
 const NODE_ID = 'bench'
 const ANY_PORTS = ['redis', 'http', 'peer', 'milvus'].map((name) => `--${name}-port=0`)
@@ -24,15 +22,10 @@ export const DATA_DIRECTORY: string = join(SCRATCH, 'data')
 export type S3Server = { readonly endpoint: string; readonly account: string; readonly secret: string }
 
 export class BackupNode {
-  readonly #checkout: string
-  readonly #program: string
   readonly #environment: Readonly<Record<string, string>>
   readonly #process: NodeProcess
 
-  /** `release` is a release such as 0.10.0, or the path of a checkout. Default: this checkout. */
-  constructor({ endpoint, account, secret }: S3Server, release?: string) {
-    this.#checkout = release ?? PROJECT_ROOT
-    this.#program = release === undefined ? MAIN : join(checkoutOf(release), 'src/cli/main.js')
+  constructor({ endpoint, account, secret }: S3Server) {
     this.#environment = {
       AWS_ACCESS_KEY_ID: account,
       AWS_SECRET_ACCESS_KEY: secret,
@@ -43,7 +36,6 @@ export class BackupNode {
       directory: DATA_DIRECTORY,
       flags: [...ANY_PORTS, `--backup-endpoint=${endpoint}`],
       environment: this.#environment,
-      program: this.#program,
     })
   }
 
@@ -61,7 +53,6 @@ export class BackupNode {
 
   async withDatabase(use: (db: Database) => Promise<void>): Promise<void> {
     const { host, port } = this.#process.redis
-    const connect = await connectOf(this.#checkout)
     const db = await connect(`holdfast://${host}:${port}`)
     try {
       await use(db)
@@ -95,7 +86,7 @@ export class BackupNode {
   async #time(...words: string[]): Promise<number> {
     const startMs = performance.now()
     const env = { ...process.env, ...this.#environment }
-    await promisify(execFile)(process.execPath, [this.#program, ...words], { env })
+    await promisify(execFile)(process.execPath, [MAIN, ...words], { env })
     return (performance.now() - startMs) / 1_000
   }
 }

@@ -1,9 +1,9 @@
 /**
  * The rate of a full backup and of a restore on S3 with a delay for every request, relative to their rate on a local directory.
  * The data is keys with random values, and a table with a vector index. The S3 server is an in-memory stand-in, and the run
- * without a delay shows the cost of the S3 client alone. `--before` adds a release on the same data.
+ * without a delay shows the cost of the S3 client alone.
  *
- *   node bench/backups/round-trips.ts [--megabytes 600] [--rows 50000] [--delay-ms 100] [--before 0.10.0]
+ *   node bench/backups/round-trips.ts [--megabytes 600] [--rows 50000] [--delay-ms 100]
  */
 import { randomInt } from 'node:crypto'
 import { globSync, mkdirSync, rmSync, statSync } from 'node:fs'
@@ -28,7 +28,6 @@ const { values } = parseArgs({
     megabytes: { type: 'string', default: '600' },
     rows: { type: 'string', default: '50000' },
     'delay-ms': { type: 'string', default: '100' },
-    before: { type: 'string' },
   },
 })
 const rowCount = numberOption('--rows', values.rows)
@@ -71,7 +70,7 @@ async function idle({ pid }: BackupNode): Promise<void> {
   }
 }
 
-async function measure(node: BackupNode, label: string, delays: readonly number[]): Promise<void> {
+async function measure(node: BackupNode): Promise<void> {
   const directory = join(SCRATCH, 'backups')
   mkdirSync(directory)
   await idle(node)
@@ -79,45 +78,33 @@ async function measure(node: BackupNode, label: string, delays: readonly number[
   const indexMegabytes = megabytesOf(join(DATA_DIRECTORY, 'indexes/*.index'))
   report.push(
     [
-      `${label}stored`,
+      'stored',
       '',
       `${megabytesOf(join(directory, 'runs/*/*'))} MB, with index files of ${indexMegabytes} MB`,
     ],
-    [`${label}backup, directory`, '', `${local.backup.toFixed(1)} s`],
-    [`${label}restore, directory`, '', `${local.restore.toFixed(1)} s`],
+    ['backup, directory', '', `${local.backup.toFixed(1)} s`],
+    ['restore, directory', '', `${local.restore.toFixed(1)} s`],
   )
   rmSync(directory, { recursive: true })
   const url = `s3://bench?endpoint=${server.endpoint}`
-  for (const delay of delays) {
-    console.error(`${label}S3 with ${delay} ms`)
+  for (const delay of [0, delayMs]) {
+    console.error(`S3 with ${delay} ms`)
     s3.delayMs = delay
     for (const step of ['backup', 'restore'] as const) {
       const before = s3.requests
       const seconds = await (step === 'backup' ? node.backUp(url) : node.restore(url))
       const measured = `${(local[step] / seconds).toFixed(2)}× (${seconds.toFixed(1)} s, ${s3.requests - before} requests)`
-      report.push([
-        `${label}${step}, S3 with ${delay} ms`,
-        delay === 0 ? '' : '≥ 0.8× the local rate',
-        measured,
-      ])
+      report.push([`${step}, S3 with ${delay} ms`, delay === 0 ? '' : '≥ 0.8× the local rate', measured])
     }
     s3.clear()
   }
 }
 
-// The earlier release writes the data, because it cannot open a directory of a later one.
-const releases = values.before === undefined ? [undefined] : [values.before, undefined]
-for (const [at, release] of releases.entries()) {
-  const node = new BackupNode(server, release)
-  await node.start()
-  console.error(at === 0 ? 'loading' : 'upgrading')
-  if (at === 0) await node.withDatabase(load)
-  await measure(
-    node,
-    release === undefined ? '' : `${release}: `,
-    release === undefined ? [0, delayMs] : [delayMs],
-  )
-  await node.stop()
-}
+const node = new BackupNode(server)
+await node.start()
+console.error('loading')
+await node.withDatabase(load)
+await measure(node)
+await node.stop()
 s3.close()
 printRows(report)

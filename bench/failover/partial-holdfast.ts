@@ -1,8 +1,7 @@
-/** Holdfast in the partial-failure benchmark. The nodes and the client are of the same version. */
+/** Holdfast in the partial-failure benchmark. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { CONTROL_GROUP } from '../../src/base/ids.ts'
-import { connect, type Database, increment, type Transaction } from '../../src/connect.ts'
-import { ApplicationLoad, type Library } from '../../src/drills/application-load.ts'
+import { ApplicationLoad } from '../../src/drills/application-load.ts'
 import type { ChildNode, ChildOptions } from '../../src/drills/demo/child-node.ts'
 import {
   type ClusterOptions,
@@ -13,7 +12,6 @@ import {
   SLOW_SYNC_MS,
 } from '../../src/drills/drill-cluster.ts'
 import type { PacketNetwork } from '../../test/faults/nemesis/network/packet-network.ts'
-import { importFromRelease, RELEASE_0_8 } from '../../tools/previous-release.ts'
 import { CLOCK_ERROR_MS, dropPackets, type Fault, type System } from './partial-faults.ts'
 
 /** Runs each node in a network namespace of its own. */
@@ -35,39 +33,16 @@ class NamespacedCluster extends DrillCluster {
   }
 }
 
-/** The load calls `updateMany`. In release 0.8, `update` takes its arguments. */
-function withUpdateMany(library: Library): Library {
-  const extend = (table: object): never =>
-    Object.assign(table, { updateMany: Reflect.get(table, 'update') as unknown }) as never
-  return {
-    increment: library.increment,
-    async connect(...args) {
-      const db = await library.connect(...args)
-      const create = async (name: string, options: never) => extend(await db.tables.create(name, options))
-      const transaction = (callback: (tx: Transaction) => unknown, options: never) =>
-        db.transaction(
-          (tx) => callback({ ...tx, table: (handle: never) => extend(tx.table(handle)) }),
-          options,
-        )
-      return { ...db, tables: { ...db.tables, create }, transaction } as unknown as Database
-    },
-  }
-}
-
-export async function holdfastSystem(version: '0.8.0' | 'checkout'): Promise<System> {
-  const isReleased = version === '0.8.0'
-  const library = isReleased
-    ? withUpdateMany((await importFromRelease(RELEASE_0_8, 'src/connect.ts')) as Library)
-    : { connect, increment }
+export function holdfastSystem(): System {
   return (fault, network, measure) => {
     const cluster = new NamespacedCluster(network, {
       ...(fault.kind === 'silent' && { relays: ['clients'] }),
-      program: isReleased ? new URL('released-node.ts', import.meta.url) : FAULTY_NODE,
+      program: FAULTY_NODE,
     })
     return cluster.use(async () => {
       await bootstrap(cluster, fault)
       const { nodes } = cluster
-      await using load = new ApplicationLoad(library)
+      await using load = new ApplicationLoad()
       await load.start(cluster.url(fault.kind === 'silent' ? nodes.slice(0, fault.addresses) : nodes))
       return await measure({
         callers: load.callers,

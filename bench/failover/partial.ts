@@ -1,7 +1,7 @@
 /**
- * What an application experiences during a partial failure, on this checkout, on etcd and optionally on release 0.8.0.
+ * What an application experiences during a partial failure, on Holdfast and on etcd.
  *
- *   node bench/failover/partial.ts [--faults NAME,…] [--systems checkout,etcd,0.8.0] [--seconds 16]
+ *   node bench/failover/partial.ts [--faults NAME,…] [--systems holdfast,etcd] [--seconds 16]
  *
  * It needs root, because each node runs in a private network namespace, behind a switch that can drop its packets.
  * The load and the measurement are those of `holdfast drill`. Each cell of the table is one run on a new cluster
@@ -9,7 +9,7 @@
  * long again to finish. `>` marks a pause that had not ended by then, and a pause about as long as the fault may have
  * ended only because of the repair.
  *
- * Exits with 1 if a run breaks down, or if on this checkout a call fails or does not end, or a write is lost or duplicated.
+ * Exits with 1 if a run breaks down, or if on Holdfast a call fails or does not end, or a write is lost or duplicated.
  */
 import assert from 'node:assert/strict'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -33,9 +33,8 @@ import { holdfastSystem } from './partial-holdfast.ts'
 
 type Result = CallReport & Audit & { readonly hasEnded: boolean }
 
-const SYSTEMS: Readonly<Record<string, () => System | Promise<System>>> = {
-  '0.8.0': () => holdfastSystem('0.8.0'),
-  checkout: () => holdfastSystem('checkout'),
+const SYSTEMS: Readonly<Record<string, () => System>> = {
+  holdfast: holdfastSystem,
   etcd: etcdSystem,
 }
 const WARM_UP_ROUNDS = 5
@@ -44,7 +43,7 @@ const WARM_UP_MS_MAX = 60_000
 const { values } = parseArgs({
   options: {
     faults: { type: 'string', default: Object.keys(FAULTS).join() },
-    systems: { type: 'string', default: 'checkout,etcd' },
+    systems: { type: 'string', default: 'holdfast,etcd' },
     seconds: { type: 'string', default: '16' },
     /** Set when the run is already in its own namespaces. */
     inside: { type: 'boolean', default: false },
@@ -63,7 +62,7 @@ for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exi
 
 const faults = values.faults.split(',').map((name) => choose(FAULTS, name))
 const systems = new Map<string, System>()
-for (const name of values.systems.split(',')) systems.set(name, await choose(SYSTEMS, name)())
+for (const name of values.systems.split(',')) systems.set(name, choose(SYSTEMS, name)())
 
 const directory = mkdtempSync(join(tmpdir(), 'holdfast-partial-'))
 process.once('exit', () => rmSync(directory, { recursive: true, force: true }))
@@ -78,7 +77,7 @@ for (const fault of faults) {
       const result = await system(fault, network, measure)
       console.error(`${fault.title}, ${name}: ${JSON.stringify(result ?? 'does not apply')}`)
       row.push(result === null ? DASH : renderCell(result))
-      if (name === 'checkout' && result !== null && !isFlawless(result)) process.exitCode = 1
+      if (name === 'holdfast' && result !== null && !isFlawless(result)) process.exitCode = 1
     } catch (error) {
       console.error(`${fault.title}, ${name}:`, error)
       network.heal()

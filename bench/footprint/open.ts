@@ -1,19 +1,17 @@
 /**
- * What an embedded database costs before it has any load, beside the latest release: the time from `import('holdfast')` until a
- * row has been written and read, the size of a new directory, and an idle process. Each sample is a new process with the built
- * package. Needs Linux and the git history.
+ * What an embedded database costs before it has any load: the time from `import('holdfast')` until a row has been written and read,
+ * the size of a new directory, and an idle process. Each sample is a new process with the built package. Needs Linux.
  *
  *   npm run build && node bench/footprint/open.ts [--rounds 5] [--settle-seconds 35] [--idle-seconds 15]
  *
- * The two idle processes run side by side. They settle first, because V8 shrinks its heaps for about half a minute.
+ * The idle process settles first, because V8 shrinks its heaps for about half a minute.
  */
-import { execFile, execFileSync } from 'node:child_process'
-import { mkdirSync, mkdtempSync, rmSync, symlinkSync } from 'node:fs'
+import { execFile } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { parseArgs, promisify } from 'node:util'
 import { renderColumns } from '../../src/cli-support/columns.ts'
-import { checkoutOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { summarize } from '../reports/rounds.ts'
 
@@ -95,56 +93,33 @@ const { values } = parseArgs({
   },
 })
 const root = mkdtempSync(join(tmpdir(), 'holdfast-open-'))
-const samples: { readonly build: string; readonly kind: Case; readonly sample: Sample }[] = []
+const samples: { readonly kind: Case; readonly sample: Sample }[] = []
 
-/** An installed release has only its source. Builds it with its own script and this checkout's compilers. */
-function buildRelease(): string {
-  const installed = checkoutOf(LATEST_RELEASE.name)
-  const [directory, archive] = [join(root, 'release'), join(root, 'release.tar')]
-  const modules = join(directory, 'node_modules')
-  mkdirSync(directory)
-  execFileSync('git', ['archive', '--output', archive, LATEST_RELEASE.commit], { cwd: PROJECT_ROOT })
-  execFileSync('tar', ['-xf', archive], { cwd: directory })
-  symlinkSync(join(PROJECT_ROOT, 'node_modules'), modules)
-  execFileSync(process.execPath, [join(directory, 'tools/build.js')])
-  rmSync(modules)
-  symlinkSync(join(installed, 'node_modules'), modules)
-  // The first samples' syncs would otherwise wait for these files.
-  execFileSync('sync', ['--file-system', directory])
-  return directory
-}
-
-/** The runs with one `name` share a compile cache. */
-async function measure(build: string, kind: Case, name: string): Promise<void> {
-  const env = { ...process.env, NODE_COMPILE_CACHE: join(root, `cache-${name}`) }
-  const dataDir = join(root, `${kind === 'existing' ? 'new' : kind}-${name}`)
+/** The runs of one round share a compile cache. */
+async function measure(kind: Case, round: number): Promise<void> {
+  const env = { ...process.env, NODE_COMPILE_CACHE: join(root, `cache-${round}`) }
+  const dataDir = join(root, `${kind === 'existing' ? 'new' : kind}-${round}`)
   const idle = kind === 'idle' ? [values['settle-seconds'], values['idle-seconds']] : []
-  const args = ['--input-type=module', '-e', PROGRAM, join(build, 'dist/index.js'), dataDir, ...idle]
+  const args = ['--input-type=module', '-e', PROGRAM, join(PROJECT_ROOT, 'dist/index.js'), dataDir, ...idle]
   const { stdout } = await promisify(execFile)(process.execPath, args, { env })
-  samples.push({ build, kind, sample: JSON.parse(stdout) as Sample })
+  samples.push({ kind, sample: JSON.parse(stdout) as Sample })
 }
 
-function cellOf(build: string, kind: Case, figure: Figure): string {
-  const found = samples.filter((one) => one.build === build && one.kind === kind)
+function cellOf(kind: Case, figure: Figure): string {
+  const found = samples.filter((one) => one.kind === kind)
   const { median, min, max } = summarize(found.map(({ sample }) => sample[figure]))
   const show = (value: number): string => value.toFixed(median < 100 ? 1 : 0)
   return show(min) === show(max) ? show(median) : `${show(median)} (${show(min)} to ${show(max)})`
 }
 
 try {
-  console.error(`building ${LATEST_RELEASE.name}`)
-  const builds = [PROJECT_ROOT, buildRelease()]
   console.error('measuring starts')
   for (let round = 0; round < Number(values.rounds); round++)
-    for (const kind of ['installed', 'new', 'existing'] as const)
-      for (const [at, build] of builds.entries()) await measure(build, kind, `${at}-${round}`)
-  console.error('measuring idle processes')
-  await Promise.all(builds.map((build, at) => measure(build, 'idle', `${at}-0`)))
-  const rows = ROWS.map(([label, kind, figure]) => [
-    label,
-    ...builds.map((build) => cellOf(build, kind, figure)),
-  ])
-  console.log(renderColumns(['WHAT', 'THIS BUILD', LATEST_RELEASE.name], rows))
+    for (const kind of ['installed', 'new', 'existing'] as const) await measure(kind, round)
+  console.error('measuring an idle process')
+  await measure('idle', 0)
+  const rows = ROWS.map(([label, kind, figure]) => [label, cellOf(kind, figure)])
+  console.log(renderColumns(['WHAT', 'MEASURED'], rows))
 } finally {
   rmSync(root, { recursive: true, force: true })
 }

@@ -8,5 +8,5 @@ bash tools/setup-debian.sh bench
 bash tools/setup-conda.sh kvrocks
 bash bench/application/setup.sh
 bash bench/vectors/setup.sh
-node bench/vectors/main.ts text-50k --prepare --reuse --scopes all --only released,pgvector,released-library,zvec
+node bench/vectors/main.ts text-50k --prepare --reuse --scopes all --only connect,pgvector,library,zvec
 node bench/vectors/tenants.ts text-50k --prepare --percents 1 --only library,zvec

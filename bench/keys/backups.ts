@@ -2,7 +2,7 @@
  * The cost of a full backup, of incremental backups after 1% of the data has changed, and of a restore, through `open()` and to a
  * directory. The values are 1,000 random base64 characters, in keys or in the rows of a table.
  *
- *   node bench/keys/backups.ts [--kind keys|rows] [--megabytes 100] [--release 0.9.0]
+ *   node bench/keys/backups.ts [--kind keys|rows] [--megabytes 100]
  */
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
@@ -11,10 +11,9 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { pathToFileURL } from 'node:url'
 import { parseArgs } from 'node:util'
-import type * as Library from '../../src/index.ts'
-import { checkoutOf } from '../../tools/previous-release.ts'
+import { type Database, open } from '../../src/index.ts'
+import { MAIN } from '../../test/support/cli-main.ts'
 
 const BATCH = 500
 const NODE_ID = 'bench'
@@ -25,7 +24,6 @@ const { values } = parseArgs({
   options: {
     kind: { type: 'string', default: 'keys' },
     megabytes: { type: 'string', default: '100' },
-    release: { type: 'string', default: join(import.meta.dirname, '../..') },
   },
 })
 const count = 1_000 * Number(values.megabytes)
@@ -33,17 +31,15 @@ assert(
   count > 0 && ['keys', 'rows'].includes(values.kind),
   'give a positive --megabytes, and --kind keys or rows',
 )
-const source = join(checkoutOf(values.release), 'src')
-const { open } = (await import(pathToFileURL(join(source, 'index.ts')).href)) as typeof Library
 const directory = mkdtempSync(join(tmpdir(), 'holdfast-backups-'))
 const to = join(directory, 'backups')
 
-function openSource(): Promise<Library.Database> {
+function openSource(): Promise<Database> {
   return open({ dataDir: join(directory, 'data'), settings: { 'node-id': NODE_ID, 'backup-to': to } })
 }
 
 /** Writes every `step`th value. */
-async function write(db: Library.Database, step: number): Promise<void> {
+async function write(db: Database, step: number): Promise<void> {
   const table =
     values.kind === 'rows' ? await db.tables.create('rows', { schema: { value: 'string' } }) : null
   for (let first = 0; first < count; first += BATCH * step) {
@@ -63,7 +59,7 @@ async function cpuMsOf(run: () => Promise<unknown>): Promise<number> {
   return (user + system) / 1_000
 }
 
-async function measure(db: Library.Database, what: string, full = false): Promise<void> {
+async function measure(db: Database, what: string, full = false): Promise<void> {
   while ((await cpuMsOf(() => sleep(IDLE_MS))) > IDLE_MS / 10);
   const beganMs = performance.now()
   const cpuMs = await cpuMsOf(async () => assert.equal((await db.backup({ to, full })).isFull, full))
@@ -84,7 +80,7 @@ try {
   await measure(db, 'after a restart and a change of 1%')
   const beganMs = performance.now()
   const flags = ['--from', to, '--data-dir', join(directory, 'restored'), '--node-id', NODE_ID]
-  execFileSync(process.execPath, [join(source, 'cli/main.js'), 'backup', 'restore', ...flags], {
+  execFileSync(process.execPath, [MAIN, 'backup', 'restore', ...flags], {
     stdio: 'pipe',
   })
   console.log(`restore: ${Math.round(performance.now() - beganMs)} ms`)

@@ -4,8 +4,8 @@
  *
  *   node bench/keys/main.ts [--only STORES] [--tests set,get,incr,hset] [--pipelines 1,16] [--keys 100000] [--rounds 5] [--seconds 2]
  *
- * stores/subjects.ts lists the stores; those of the last release run only if `--only` names them. Clusters of three are suspended while
- * another store is measured. An error reply or a missing value ends the run.
+ * stores/subjects.ts lists the stores. Clusters of three are suspended while another store is measured.
+ * An error reply or a missing value ends the run.
  */
 import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
@@ -37,7 +37,7 @@ const { values } = parseArgs({
   options: {
     ...commonFlags(5, 2),
     keys: flag('100000'),
-    only: flag(SUBJECT_NAMES.filter((name) => !name.startsWith('released')).join()),
+    only: flag(SUBJECT_NAMES.join()),
     tests: flag(TESTS.join()),
     pipelines: flag('1,16'),
   },

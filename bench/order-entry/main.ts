@@ -2,7 +2,7 @@
  * A TPC-C-like workload on one Holdfast node and on PostgreSQL, followed by consistency checks. It is not a TPC-C result: the
  * tables are smaller, the keys are single integers, and there is no think time. Needs bench/application/setup.sh.
  *
- *   node bench/order-entry/main.ts [--before 0.10.0] [--callers 1,8,32] [--rounds 3] [--seconds 10]
+ *   node bench/order-entry/main.ts [--callers 1,8,32] [--rounds 3] [--seconds 10]
  *     [--warm-up 3000] [--warehouses 4] [--items 10000] [--customers 300] [--profile DIRECTORY]
  *
  * `--warm-up` is a number of transactions, and `--customers` is per district.
@@ -11,7 +11,7 @@ import { parseArgs } from 'node:util'
 import { createSimRandom } from '../../sim/world/random.ts'
 import { numberOption } from '../../tools/number-option.ts'
 import type { StoreRounds } from '../reports/rounds.ts'
-import { buildsOf, commonFlags, flag, numberList, startBenchmark } from '../runner/benchmark.ts'
+import { commonFlags, flag, numberList, startBenchmark } from '../runner/benchmark.ts'
 import { runCallers } from '../runner/callers.ts'
 import { type Contender, compare, warmUp } from '../runner/compare.ts'
 import { checkConsistency } from './consistency.ts'
@@ -29,7 +29,6 @@ const { values } = parseArgs({
     warehouses: flag('4'),
     items: flag('10000'),
     customers: flag('300'),
-    before: { type: 'string' },
     profile: { type: 'string' },
   },
 })
@@ -66,8 +65,7 @@ function contenders(callers: number, seed: string): Contender[] {
 }
 
 await using running = new AsyncDisposableStack()
-for (const build of buildsOf(values.before))
-  committed.set(await holdfastStore(running, build, values.profile), [])
+committed.set(await holdfastStore(running, values.profile), [])
 committed.set(await postgresStore(running, Math.max(WARM_UP_CALLERS, ...callerCounts)), [])
 for (const store of committed.keys()) {
   console.error(`loading ${store.name}`)

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createSimRandom } from '../../sim/world/random.ts'
+import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { withRequestSignal } from '../application/request-signal.ts'
 import { type Extent, runCallers } from '../runner/callers.ts'
 import { answerTasks } from '../runner/task-process.ts'
@@ -10,8 +11,7 @@ import { createRequests, type Ledger } from './workload.ts'
 
 export type Setup = {
   readonly name: string
-  /** Null for PostgreSQL. */
-  readonly checkout: string | null
+  readonly store: 'holdfast' | 'postgres'
   readonly url: string
   /** Each request passes a signal of its own to its calls. */
   readonly hasSignals: boolean
@@ -27,12 +27,12 @@ const DRAIN_POLL_MS = 20
 const DRAIN_TIMEOUT_MS = 120_000
 
 process.on('disconnect', () => process.exit())
-const { name, checkout, url, hasSignals, callers, thinkMs, initialPosts } = JSON.parse(
+const { name, store, url, hasSignals, callers, thinkMs, initialPosts } = JSON.parse(
   process.argv[2] as string,
 ) as Setup
-const client = await (checkout === null
+const client = await (store === 'postgres'
   ? (await import('./postgres-store.ts')).postgresClient(url, callers)
-  : holdfastClient(checkout, url))
+  : holdfastClient(PROJECT_ROOT, url))
 const random = createSimRandom(name)
 const request = createRequests(client, random.fork('requests'), name, initialPosts)
 

@@ -85,9 +85,6 @@ export async function holdfastClient(
   const { connect, increment } = await libraryOf(checkout)
   const db = await connect(url, options)
   const posts = db.tables.get('posts', POSTS)
-  // Up to release 0.11, `update` takes the conditions.
-  const updateMany =
-    (posts as Partial<typeof posts>).updateMany?.bind(posts) ?? (posts.update.bind(posts) as never)
   const queue = db.queues.get<{ id: number }>(QUEUE)
   return {
     publish: (draft, options) =>
@@ -101,7 +98,7 @@ export async function holdfastClient(
     read: (slug, options) => posts.getBy({ slug }, options),
     like: async (slug, liked, options) =>
       (
-        await updateMany(
+        await posts.updateMany(
           { where: { slug } },
           { likes: increment(1), liked },
           { returning: ['likes'], ...options },

@@ -2,18 +2,18 @@
  * An application like the quick start's, from four processes and as a user with limited grants, followed by a consistency check.
  * A round includes the jobs of its requests. Needs bench/application/setup.sh.
  *
- *   node bench/posts/main.ts [--before 0.10.0] [--no-signals] [--callers 8] [--think-ms 5] [--rounds 3] [--seconds 10]
+ *   node bench/posts/main.ts [--no-signals] [--callers 8] [--think-ms 5] [--rounds 3] [--seconds 10]
  *     [--warm-up 12000] [--posts 10000] [--profile DIRECTORY]
  *
  * `--callers` is per process, `--think-ms` is a mean, and `--warm-up` is a number of requests. Each request to Holdfast has an abort
- * signal; `--no-signals` adds this checkout without them.
+ * signal; `--no-signals` adds Holdfast without them.
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { holdfastServer, type MeasuredServer, postgresServer } from '../application/servers.ts'
-import { buildsOf, commonFlags, flag, POSTGRES, startBenchmark } from '../runner/benchmark.ts'
+import { commonFlags, flag, HOLDFAST, POSTGRES, startBenchmark } from '../runner/benchmark.ts'
 import { type Contender, compare, warmUp } from '../runner/compare.ts'
 import { startTaskProcess, type TaskProcess } from '../runner/task-process.ts'
 import type { Done, Setup, Task } from './application-process.ts'
@@ -31,7 +31,6 @@ const { values } = parseArgs({
     'think-ms': flag('5'),
     'warm-up': flag('12000'),
     posts: flag('10000'),
-    before: { type: 'string' },
     'no-signals': { type: 'boolean', default: false },
     profile: { type: 'string' },
   },
@@ -42,25 +41,22 @@ const option = (name: 'callers' | 'think-ms' | 'posts' | 'warm-up'): number =>
 const shape = { callers: option('callers'), thinkMs: option('think-ms'), initialPosts: option('posts') }
 await using running = new AsyncDisposableStack()
 
-async function load(checkout: string | null): Promise<Loaded> {
+async function load(store: Setup['store']): Promise<Loaded> {
   const drafts = initialDrafts(shape.initialPosts)
-  if (checkout === null) {
+  if (store === 'postgres') {
     const server = running.use(await postgresServer(512))
     return { server, dump: await loadPostgres(server.url, drafts) }
   }
-  const server = running.use(
-    await holdfastServer(values.profile, join(checkout, 'src/cli/main.js'), NODE_VARIABLES),
-  )
-  return { server, dump: await loadHoldfast(checkout, server, drafts) }
+  const server = running.use(await holdfastServer(values.profile, undefined, NODE_VARIABLES))
+  return { server, dump: await loadHoldfast(PROJECT_ROOT, server, drafts) }
 }
 
-/** PostgreSQL has no checkout. */
-async function start(name: string, checkout: string | null, hasSignals: boolean): Promise<Store> {
+async function start(name: string, store: Setup['store'], hasSignals: boolean): Promise<Store> {
   console.error(`loading ${name}`)
-  const loaded = await load(checkout)
+  const loaded = await load(store)
   const processes: TaskProcess<Task, Done>[] = []
   for (let number = 0; number < PROCESSES; number++) {
-    const setup: Setup = { ...shape, name: `p${number}`, checkout, hasSignals, url: loaded.server.url }
+    const setup: Setup = { ...shape, name: `p${number}`, store, hasSignals, url: loaded.server.url }
     processes.push(
       running.use(await startTaskProcess(join(import.meta.dirname, 'application-process.ts'), setup)),
     )
@@ -72,7 +68,7 @@ async function start(name: string, checkout: string | null, hasSignals: boolean)
     name,
     ledgers,
     clientPids: processes.map(({ pid }) => pid),
-    resizePool: checkout === null ? (size) => void (poolSize = size) : undefined,
+    resizePool: store === 'postgres' ? (size) => void (poolSize = size) : undefined,
     async run(extent) {
       const [task, startMs] = [
         { ...extent, calls: (extent.calls ?? 0) / PROCESSES, poolSize },
@@ -85,10 +81,9 @@ async function start(name: string, checkout: string | null, hasSignals: boolean)
   }
 }
 
-const stores: Store[] = []
-for (const { name, checkout } of buildsOf(values.before)) stores.push(await start(name, checkout, true))
-if (values['no-signals']) stores.push(await start('No signals', PROJECT_ROOT, false))
-stores.push(await start(POSTGRES, null, false))
+const stores = [await start(HOLDFAST, 'holdfast', true)]
+if (values['no-signals']) stores.push(await start('No signals', 'holdfast', false))
+stores.push(await start(POSTGRES, 'postgres', false))
 await warmUp(stores, option('warm-up'))
 const results = await compare('Requests', stores, { callers: shape.callers, rounds, ms })
 for (const { name, dump, ledgers } of stores) {

@@ -1,8 +1,7 @@
 /** One interface to each queue, with the settings that its documentation recommends for throughput. */
 import assert from 'node:assert/strict'
 import type { EventEmitter } from 'node:events'
-import { join } from 'node:path'
-import type * as Holdfast from '../../src/connect.ts'
+import { connect, type Job } from '../../src/connect.ts'
 import { requirePeer } from '../application/servers.ts'
 
 export type Payload = { readonly addedAtMs: number; readonly text: string }
@@ -25,12 +24,11 @@ function fail(error: unknown): never {
 
 /** With `isExactlyOnce`, each job commits a new key together with its completion. */
 export const holdfast =
-  (checkout: string, isExactlyOnce: boolean): Driver =>
+  (isExactlyOnce: boolean): Driver =>
   async (url, name, handle) => {
-    const { connect } = (await import(join(checkout, 'src/connect.ts'))) as typeof Holdfast
     const [producer, consumer] = [await connect(url), await connect(url)]
     const queue = producer.queues.get<Payload>(name)
-    const run = async (job: Holdfast.Job<Payload>): Promise<void> => {
+    const run = async (job: Job<Payload>): Promise<void> => {
       handle(job.data)
       if (isExactlyOnce)
         assert((await consumer.atomic().set(`{${name}}:${job.id}`, 'done').complete(job).commit()).ok)

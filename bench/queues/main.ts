@@ -1,17 +1,16 @@
 /**
  * `db.queues` beside BullMQ, Graphile Worker and pg-boss, with every add synced to disk. Needs bench/application/setup.sh.
  *
- *   node bench/queues/main.ts [--only exactlyOnce,holdfast,bullHoldfast,graphile,boss,bossNotify,bullRedis] [--before 0.10.0]
+ *   node bench/queues/main.ts [--only exactlyOnce,holdfast,bullHoldfast,graphile,boss,bossNotify,bullRedis]
  *     [--rounds 3] [--seconds 10] [--profile DIRECTORY]
  */
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseArgs } from 'node:util'
 import { holdfastServer, type MeasuredServer, postgresServer, redisServer } from '../application/servers.ts'
 import { choose } from '../choose.ts'
 import type { Figures } from '../reports/rounds.ts'
-import { type Build, buildsOf, commonFlags, startBenchmark } from '../runner/benchmark.ts'
+import { commonFlags, HOLDFAST, startBenchmark } from '../runner/benchmark.ts'
 import { runCallers } from '../runner/callers.ts'
 import { takeTurns } from '../runner/compare.ts'
 import {
@@ -42,7 +41,6 @@ const { values } = parseArgs({
   options: {
     ...commonFlags(3, 10),
     only: { type: 'string' },
-    before: { type: 'string' },
     profile: { type: 'string' },
   },
 })
@@ -91,25 +89,18 @@ async function measure(
   }
 }
 
-function subjectsOf({ name, checkout }: Build): Subject[] {
-  const start = (): Promise<MeasuredServer> =>
-    holdfastServer(values.profile, join(checkout, 'src/cli/main.js'))
-  return [
-    { id: 'exactlyOnce', name: `${name}, exactly once`, driver: holdfast(checkout, true), start },
-    { id: 'holdfast', name: `${name}, at least once`, driver: holdfast(checkout, false), start },
-  ]
-}
-
+const node = (): Promise<MeasuredServer> => holdfastServer(values.profile)
 const postgres = (): Promise<MeasuredServer> => postgresServer(512)
 const all: readonly Subject[] = [
-  ...buildsOf(values.before).flatMap(subjectsOf),
+  { id: 'exactlyOnce', name: `${HOLDFAST}, exactly once`, driver: holdfast(true), start: node },
+  { id: 'holdfast', name: `${HOLDFAST}, at least once`, driver: holdfast(false), start: node },
   { id: 'bullHoldfast', name: 'BullMQ on Holdfast', driver: bullMq, start: holdfastServer },
   { id: 'graphile', name: 'Graphile Worker', driver: graphileWorker, start: postgres },
   { id: 'boss', name: 'pg-boss, polling', driver: pgBoss(false), start: postgres },
   { id: 'bossNotify', name: 'pg-boss, NOTIFY', driver: pgBoss(true), start: postgres },
   { id: 'bullRedis', name: 'BullMQ on Redis', driver: bullMq, start: redisServer },
 ]
-const ids = [...new Set(all.map(({ id }) => id))]
+const ids = all.map(({ id }) => id)
 const only = choose('--only', values.only ?? ids.join(), ids)
 const subjects = all.filter(({ id }) => only.includes(id))
 const servers = new Map<Subject['start'], MeasuredServer>()

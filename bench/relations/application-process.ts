@@ -1,11 +1,9 @@
 /** One application on one store, in its own process so that the stores share no heap and no compiled code. */
 
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
 import { createSimRandom } from '../../sim/world/random.ts'
 import type * as Holdfast from '../../src/index.ts'
 import { type Extent, type Outcome, runCallers } from '../runner/callers.ts'
-import { adaptOperatorsTo } from '../runner/earlier-conditions.ts'
 import { answerTasks } from '../runner/task-process.ts'
 import type { Application, Read } from './application.ts'
 import { shop } from './shop.ts'
@@ -17,8 +15,6 @@ export type Setup = {
   readonly application: 'tracker' | 'shop'
   readonly scale: number
   readonly callers: number
-  /** The checkout or release of Holdfast. */
-  readonly checkout: string
   /** The server's URL, or a path for the data. */
   readonly location: string
 }
@@ -32,11 +28,9 @@ const TIMESTAMP = /^\d{4}-\d\d-\d\dT/
 const setup = JSON.parse(process.argv[2] as string) as Setup
 const application = { tracker, shop }[setup.application](setup.scale) as Application
 
-async function load({ name, checkout, location, callers }: Setup): Promise<RunRead> {
+async function load({ name, location, callers }: Setup): Promise<RunRead> {
   if (name === 'postgres') return loadPostgres(location, callers, application)
-  const library = (await import(join(checkout, 'src/index.ts'))) as typeof Holdfast
-  const { open, connect } = library
-  adaptOperatorsTo(library)
+  const { open, connect } = await import('../../src/index.ts')
   const options = { deadlineMs: 120_000 }
   return loadHoldfast(
     await (name === 'open' ? open({ dataDir: location }) : connect(location, options)),

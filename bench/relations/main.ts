@@ -3,7 +3,7 @@
  * The stores must return equal rows. Needs bench/application/setup.sh.
  *
  *   node bench/relations/main.ts [--applications tracker,shop] [--only open,connect,postgres] [--reads with1,count,…] [--scale 1]
- *     [--callers 1] [--before 0.11.0] [--rounds 3] [--seconds 0.4] [--warm-up 5] [--busy] [--profile DIRECTORY]
+ *     [--callers 1] [--rounds 3] [--seconds 0.4] [--warm-up 5] [--busy] [--profile DIRECTORY]
  *
  * `--scale` multiplies the number of rows. `--warm-up` is the time of each read on each store, in seconds. `--busy` does not wait
  * for the host to become idle. `--profile` saves a CPU profile of each read and thread, and lists the functions with the most self time.
@@ -22,15 +22,7 @@ import {
 import { choose } from '../choose.ts'
 import { probeEnvironment, renderTally, sampleThreads, totalOf } from '../probes/thread-profiles.ts'
 import type { StoreRounds } from '../reports/rounds.ts'
-import {
-  type Build,
-  buildsOf,
-  commonFlags,
-  flag,
-  HOLDFAST,
-  POSTGRES,
-  startBenchmark,
-} from '../runner/benchmark.ts'
+import { commonFlags, flag, POSTGRES, startBenchmark } from '../runner/benchmark.ts'
 import type { Outcome } from '../runner/callers.ts'
 import { type Contender, compare, measure } from '../runner/compare.ts'
 import { startTaskProcess } from '../runner/task-process.ts'
@@ -63,7 +55,6 @@ const { values } = parseArgs({
     scale: flag('1'),
     callers: flag('1'),
     'warm-up': flag('5'),
-    before: { type: 'string' },
     busy: { type: 'boolean', default: false },
     profile: { type: 'string' },
   },
@@ -80,17 +71,15 @@ async function start(
   running: AsyncDisposableStack,
   application: Setup['application'],
   store: Setup['name'],
-  { name: build, checkout }: Build,
 ): Promise<Subject> {
-  const name = STORES[store] + (build === HOLDFAST ? '' : `, ${build}`)
+  const name = STORES[store]
   console.error(`loading the ${application} into ${name}`)
   const variables = values.profile === undefined ? {} : probeEnvironment()
   let server: MeasuredServer | undefined
   if (store === 'postgres') server = running.use(await postgresServer(1_024))
-  if (store === 'connect')
-    server = running.use(await holdfastServer(undefined, join(checkout, 'src/cli/main.js'), variables))
+  if (store === 'connect') server = running.use(await holdfastServer(undefined, undefined, variables))
   const location = server?.url ?? join(temporaryDirectory(), 'data')
-  const setup: Setup = { name: store, application, scale, callers, checkout, location }
+  const setup: Setup = { name: store, application, scale, callers, location }
   const path = join(import.meta.dirname, 'application-process.ts')
   const child = running.use(await startTaskProcess<Task, unknown>(path, setup, variables))
   return {
@@ -142,13 +131,7 @@ async function profile({ name, probed, under }: Subject, read: string, directory
 const results: Record<string, StoreRounds> = {}
 for (const application of applications) {
   await using running = new AsyncDisposableStack()
-  const subjects = await Promise.all(
-    stores.flatMap((store) =>
-      buildsOf(store === 'postgres' ? undefined : values.before).map((build) =>
-        start(running, application, store, build),
-      ),
-    ),
-  )
+  const subjects = await Promise.all(stores.map((store) => start(running, application, store)))
   const { size, reads: all } = APPLICATIONS[application]
   const reads = Object.keys(all).filter((read) => chosenReads.includes(read))
   console.error('comparing the results')

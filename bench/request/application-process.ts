@@ -3,8 +3,6 @@
  * reports its calls, and then answers each task. A wrong result ends the process.
  */
 import assert from 'node:assert/strict'
-import { join } from 'node:path'
-import type * as Holdfast from '../../src/index.ts'
 import { withRequestSignal } from '../application/request-signal.ts'
 import { type Extent, type Outcome, runCallers } from '../runner/callers.ts'
 import { answerTasks } from '../runner/task-process.ts'
@@ -14,8 +12,6 @@ import { CALLERS, type CallName, type Calls, loadChat } from './workload.ts'
 
 export type Setup = {
   readonly name: 'open' | 'shared' | 'connect' | 'postgres' | 'sqlite'
-  /** The checkout or release of Holdfast. */
-  readonly checkout: string
   /** The server's URL, or a path for the data. */
   readonly location: string
   readonly users: number
@@ -24,7 +20,7 @@ export type Setup = {
 }
 export type Task = Extent & { readonly call: CallName; readonly callers: number; readonly poolSize: number }
 
-const { name, checkout, location, users, hasSignals } = JSON.parse(process.argv[2] as string) as Setup
+const { name, location, users, hasSignals } = JSON.parse(process.argv[2] as string) as Setup
 let postgres: Postgres | undefined
 
 async function start(): Promise<Calls> {
@@ -34,7 +30,7 @@ async function start(): Promise<Calls> {
     postgres = await Pool.connect(location, CALLERS, GENERIC_PLANS)
     return loadChat((await import('./sql-stores.ts')).postgresStore(postgres), users)
   }
-  const { open, connect } = (await import(join(checkout, 'src/index.ts'))) as typeof Holdfast
+  const { open, connect } = await import('../../src/index.ts')
   const db = await (name === 'connect'
     ? connect(location)
     : open({ dataDir: location, shared: name === 'shared' }))

@@ -1,4 +1,4 @@
-/** The chat turn on a Holdfast handle, with calls that release 0.6.0 also has. */
+/** The chat turn on a Holdfast handle. */
 import type { Database } from '../../src/index.ts'
 import { type ChatStore, DIMENSION, HITS, RECENT_MESSAGES } from './workload.ts'
 

@@ -3,7 +3,7 @@
  * bench/application/setup.sh.
  *
  *   node bench/request/main.ts [--only open,shared,connect,sqlite,postgres] [--loads turns,turn,get,gets,…]
- *     [--before 0.10.0] [--no-signals] [--rounds 3] [--seconds 10] [--warm-up 12000] [--users 128] [--busy] [--profile DIRECTORY]
+ *     [--no-signals] [--rounds 3] [--seconds 10] [--warm-up 12000] [--users 128] [--busy] [--profile DIRECTORY]
  *
  * `--seconds` applies to the turns of 32 callers; a load with one writer runs for at most a second, and one of reads for 0.4 s.
  * `--warm-up` is a number of calls.
@@ -14,7 +14,6 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
-import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import {
   holdfastServer,
   type MeasuredServer,
@@ -25,7 +24,7 @@ import {
 import { choose } from '../choose.ts'
 import { probeEnvironment, renderTally, sampleThreads, totalOf } from '../probes/thread-profiles.ts'
 import type { StoreRounds } from '../reports/rounds.ts'
-import { buildsOf, commonFlags, flag, HOLDFAST, POSTGRES, startBenchmark } from '../runner/benchmark.ts'
+import { commonFlags, flag, POSTGRES, startBenchmark } from '../runner/benchmark.ts'
 import type { Outcome } from '../runner/callers.ts'
 import { type Contender, compare, warmUp } from '../runner/compare.ts'
 import { startTaskProcess } from '../runner/task-process.ts'
@@ -59,7 +58,6 @@ const { values } = parseArgs({
     loads: flag(Object.keys(LOADS).join()),
     'warm-up': flag('12000'),
     users: flag(String(4 * CALLERS)),
-    before: { type: 'string' },
     'no-signals': { type: 'boolean', default: false },
     busy: { type: 'boolean', default: false },
     profile: { type: 'string' },
@@ -74,21 +72,14 @@ assert(users >= CALLERS, `--users must be at least ${CALLERS}`)
 const settle = (windowMs: number): Promise<void> => (values.busy ? Promise.resolve() : untilIdle(windowMs))
 await using running = new AsyncDisposableStack()
 
-async function start(
-  title: string,
-  name: Setup['name'],
-  checkout: string,
-  hasSignals: boolean,
-): Promise<Subject> {
+async function start(title: string, name: Setup['name'], hasSignals: boolean): Promise<Subject> {
   console.error(`loading ${title}`)
   const variables = values.profile === undefined ? {} : probeEnvironment()
   let server: MeasuredServer | undefined
   if (name === 'postgres') server = running.use(await postgresServer(512))
-  if (name === 'connect')
-    server = running.use(await holdfastServer(undefined, join(checkout, 'src/cli/main.js'), variables))
+  if (name === 'connect') server = running.use(await holdfastServer(undefined, undefined, variables))
   const setup: Setup = {
     name,
-    checkout,
     users,
     hasSignals,
     location: server?.url ?? join(temporaryDirectory(), 'data'),
@@ -132,12 +123,8 @@ async function profile({ probed, under }: Subject, load: LoadName, directory: st
 const subjects: Subject[] = []
 for (const name of names) {
   const isHandle = HANDLES.includes(name)
-  for (const { name: build, checkout } of buildsOf(isHandle ? values.before : undefined))
-    subjects.push(
-      await start(TITLES[name] + (build === HOLDFAST ? '' : `, ${build}`), name, checkout, isHandle),
-    )
-  if (isHandle && values['no-signals'])
-    subjects.push(await start(`${TITLES[name]}, no signals`, name, PROJECT_ROOT, false))
+  subjects.push(await start(TITLES[name], name, isHandle))
+  if (isHandle && values['no-signals']) subjects.push(await start(`${TITLES[name]}, no signals`, name, false))
 }
 // The vector indexes are built first, because a subject that waited for them would lose its optimized code.
 await settle(2_000)

@@ -10,7 +10,6 @@ import {
 } from '../../test/compatibility/differential/redis-server.ts'
 import { startPeer } from '../../test/compatibility/redis-libraries/peer-servers.ts'
 import { startCluster } from '../../test/faults/nemesis/real-cluster.ts'
-import { entryPointOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { etcdMissing, startEtcd } from './etcd-server.ts'
 
 type Address = { readonly host: string; readonly port: number }
@@ -41,8 +40,6 @@ const SUBJECTS = {
   'holdfast-1': 'Holdfast, one node: on one disk; reads are linearizable',
   'holdfast-3': 'Holdfast, three nodes, through the leader: on two of three disks; reads are linearizable',
   'holdfast-3-follower': 'the same three nodes through a follower: the same guarantee',
-  'released-1': 'the last release of Holdfast, one node',
-  'released-3': 'the last release of Holdfast, three nodes, through the leader',
 } as const satisfies Readonly<Record<string, string>>
 
 export type SubjectName = keyof typeof SUBJECTS
@@ -70,16 +67,8 @@ const STARTERS: readonly Starter[] = [
   { names: ['kvrocks'], start: async () => singleServer('kvrocks', await startKvrocks()) },
   { names: ['etcd-1'], start: () => startOneEtcd('etcd-1', 1) },
   { names: ['etcd-3'], start: () => startOneEtcd('etcd-3', 3) },
-  { names: ['holdfast-1'], start: () => startNodes('holdfast-1', { nodes: 1 }) },
-  { names: ['holdfast-3', 'holdfast-3-follower'], start: () => startNodes('holdfast-3', { nodes: 3 }) },
-  {
-    names: ['released-1'],
-    start: () => startNodes('released-1', { nodes: 1, program: entryPointOf(LATEST_RELEASE) }),
-  },
-  {
-    names: ['released-3'],
-    start: () => startNodes('released-3', { nodes: 3, program: entryPointOf(LATEST_RELEASE) }),
-  },
+  { names: ['holdfast-1'], start: () => startNodes('holdfast-1', 1) },
+  { names: ['holdfast-3', 'holdfast-3-follower'], start: () => startNodes('holdfast-3', 3) },
 ]
 
 export async function startSubjects(wanted: readonly SubjectName[]): Promise<Started> {
@@ -168,15 +157,15 @@ async function startOneEtcd(name: SubjectName, count: 1 | 3): Promise<Started> {
   return { subjects: [subject], stop: () => etcd.stop() }
 }
 
-async function startNodes(name: SubjectName, options: Parameters<typeof startCluster>[0]): Promise<Started> {
-  const cluster = await startCluster(options)
+async function startNodes(name: SubjectName, nodes: 1 | 3): Promise<Started> {
+  const cluster = await startCluster({ nodes })
   const throughLeader: Subject = {
     name,
     protocol: 'redis',
     tests: REDIS_TESTS,
     pids: cluster.nodes.map(({ pid }) => pid),
     address: async () => (await cluster.leader()).redis,
-    ...(options.nodes === 1 ? {} : { settle: () => cluster.untilSettled() }),
+    ...(nodes === 1 ? {} : { settle: () => cluster.untilSettled() }),
   }
   const follower = async (): Promise<Address> => {
     const leader = await cluster.leader()

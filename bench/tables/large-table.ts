@@ -6,7 +6,6 @@ import { join } from 'node:path'
 import { DEADLINE_MS_MAX } from '../../src/client/policy.ts'
 import { connect, type Database } from '../../src/index.ts'
 import { NodeProcess } from '../../test/faults/nemesis/node-process.ts'
-import { LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { cpuMicroseconds, minorFaults, peakMib } from '../probes/process-usage.ts'
 
 export const KINDS = ['uuids', 'integers', 'vectors'] as const
@@ -15,11 +14,7 @@ export type Restart = Record<'seconds' | 'servingSeconds' | 'cpuSeconds' | 'page
 
 const DIMENSION = 384
 const PROGRESS_ROWS = 1_000_000
-const FLAGS = [
-  ...['redis', 'http', 'peer', 'milvus'].map((name) => `--${name}-port=0`),
-  // The previous release must be able to open the directory.
-  `--hold-cluster-version=${LATEST_RELEASE.clusterVersion}`,
-]
+const FLAGS = ['redis', 'http', 'peer', 'milvus'].map((name) => `--${name}-port=0`)
 /** Each vector is a window of these. */
 const NOISE = Float32Array.from({ length: 2 ** 20 + DIMENSION }, (_, at) => scramble(at) / 2 ** 31)
 const uuidBytes = Buffer.alloc(16)
@@ -47,7 +42,7 @@ export function rowOf(
 
 export function nodeOn(
   directory: string,
-  options: { readonly program?: string; readonly environment?: Record<string, string> } = {},
+  options: { readonly environment?: Record<string, string> } = {},
 ): NodeProcess {
   return new NodeProcess({ id: 'n1', directory, flags: FLAGS, environment: {}, ...options })
 }
@@ -55,9 +50,8 @@ export function nodeOn(
 export async function withDatabase<Result>(
   node: NodeProcess,
   use: (db: Database) => Promise<Result>,
-  connectTo: typeof connect = connect,
 ): Promise<Result> {
-  const db = await connectTo(`holdfast://127.0.0.1:${node.redis.port}`, { deadlineMs: DEADLINE_MS_MAX })
+  const db = await connect(`holdfast://127.0.0.1:${node.redis.port}`, { deadlineMs: DEADLINE_MS_MAX })
   try {
     return await use(db)
   } finally {
@@ -102,30 +96,21 @@ async function createFlat({ directory }: NodeProcess): Promise<void> {
   await client.closeConnection()
 }
 
-/** Starts the node, and measures its process up to the first read of a row. `connectTo` must be of the node's release. */
-export async function startAndRead(
-  node: NodeProcess,
-  kind: Kind,
-  number: number,
-  connectTo: typeof connect = connect,
-): Promise<Restart> {
+/** Starts the node, and measures its process up to the first read of a row. */
+export async function startAndRead(node: NodeProcess, kind: Kind, number: number): Promise<Restart> {
   const beganMs = performance.now()
   await node.start()
-  return withDatabase(
-    node,
-    async (db) => {
-      const { id } = rowOf(kind, number)
-      assert.equal((await db.tables.get(kind).get([id]))[0]?.id, id)
-      return {
-        seconds: (performance.now() - beganMs) / 1_000,
-        servingSeconds: node.lastStartMs / 1_000,
-        cpuSeconds: cpuMicroseconds([node.pid]) / 1e6,
-        pageFaults: minorFaults(node.pid),
-        peakMib: peakMib(node.pid),
-      }
-    },
-    connectTo,
-  )
+  return withDatabase(node, async (db) => {
+    const { id } = rowOf(kind, number)
+    assert.equal((await db.tables.get(kind).get([id]))[0]?.id, id)
+    return {
+      seconds: (performance.now() - beganMs) / 1_000,
+      servingSeconds: node.lastStartMs / 1_000,
+      cpuSeconds: cpuMicroseconds([node.pid]) / 1e6,
+      pageFaults: minorFaults(node.pid),
+      peakMib: peakMib(node.pid),
+    }
+  })
 }
 
 export function describeRestart(one: Restart): string {

@@ -9,7 +9,7 @@ const ANY_PORTS = ['redis', 'http', 'peer', 'milvus'].map((name) => `--${name}-p
 export class BenchNode {
   readonly #node: NodeProcess
 
-  /** `profiles`: a directory for profiles of its threads. `program`: the entry point of another release. */
+  /** `profiles`: a directory for profiles of its threads. `program`: the entry point of another checkout. */
   constructor(
     directory: string,
     profiles: string | undefined,

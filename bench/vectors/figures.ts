@@ -1,5 +1,4 @@
 /** The results of a vector run, and their conversion to a comparison. */
-import { LATEST_RELEASE } from '../../tools/previous-release.ts'
 import type { StoreRounds } from '../reports/rounds.ts'
 import type { Comparison, RunRecord } from '../results.ts'
 import { PERCENTS, type Scope } from './data-set.ts'
@@ -41,8 +40,6 @@ export type StoreOutcome = StoreFigures | { readonly failure: 'timeout' | 'error
 export type VectorRun = RunRecord & {
   readonly rows: number
   readonly timeoutSeconds: number
-  /** The release of the stores `released` and `released-*`, if the run has any. */
-  readonly released?: string
   /** The duration of a round. */
   readonly seconds?: number
   readonly stores: Partial<Record<StoreName, StoreOutcome>>
@@ -66,7 +63,6 @@ export function searchComparison({
   stores,
   rows: _rows,
   timeoutSeconds: _timeout,
-  released: _released,
   seconds,
   ...record
 }: VectorRun): Comparison {

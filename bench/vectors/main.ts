@@ -8,7 +8,6 @@
 import assert from 'node:assert/strict'
 import { parseArgs } from 'node:util'
 import { numberOption } from '../../tools/number-option.ts'
-import { LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { choose } from '../choose.ts'
 import { saveRun, startRun } from '../results.ts'
 import {
@@ -84,7 +83,6 @@ async function compare(name: DataSetName, data: DataSet): Promise<void> {
     ...startRun(values.reuse ? only : [...only, 'builds']),
     rows: data.rows,
     timeoutSeconds,
-    released: LATEST_RELEASE.name,
     seconds: measureMs / 1_000,
     stores: {},
   }

@@ -5,6 +5,7 @@ import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { HOLDFAST_VERSION } from '../../src/base/version.ts'
 import { cachePath, type DataSet } from './data-set.ts'
 import type { BuildFigures } from './figures.ts'
 import { type Server, startServer } from './servers.ts'
@@ -47,10 +48,9 @@ export class RunningStore {
 
   /** Returns a cached directory with the indexed rows. The first call builds it. */
   async buildOnce(timeoutMs: number): Promise<string> {
-    const { copyOf, guestOf }: Store = STORES[this.name]
-    const owner = guestOf ?? copyOf
-    if (owner !== undefined) {
-      const store = new RunningStore(owner, this.#data, undefined)
+    const { guestOf }: Store = STORES[this.name]
+    if (guestOf !== undefined) {
+      const store = new RunningStore(guestOf, this.#data, undefined)
       try {
         return await store.buildOnce(timeoutMs)
       } finally {
@@ -58,8 +58,9 @@ export class RunningStore {
       }
     }
     const { source, rows, hasTenants = false } = this.#data
-    const title = STORES[this.name].title.match(/[\w.]+/g)?.join('-')
-    const cached = cachePath(`${source}-${rows}-${hasTenants ? 'tenants-' : ''}${title}`)
+    // A directory of another version could hold an index that this version would build differently.
+    const version = STORES[this.name].title.startsWith('Holdfast') ? `-${HOLDFAST_VERSION}` : ''
+    const cached = cachePath(`${source}-${rows}-${hasTenants ? 'tenants-' : ''}${this.name}${version}`)
     if (existsSync(cached)) return cached
     console.error(`building ${cached}`)
     const builder = await this.#start()

@@ -1,6 +1,5 @@
 /** Starts and stops the servers, each on a free loopback port and in a directory that survives a restart. */
 import { settingsFor } from '../../src/env/nearest-index.ts'
-import { entryPointOf, LATEST_RELEASE } from '../../tools/previous-release.ts'
 import { startPostgres } from '../stores/postgres-server.ts'
 import { BenchNode } from './bench-node.ts'
 import { type DataSet, rawMib } from './data-set.ts'
@@ -24,11 +23,7 @@ export async function startServer(
   profiles: string | undefined,
 ): Promise<Server> {
   if (kind === 'postgres') return startPostgres(directory, postgresMemory(data))
-  const node = new BenchNode(
-    directory,
-    profiles,
-    kind === 'released' ? entryPointOf(LATEST_RELEASE) : undefined,
-  )
+  const node = new BenchNode(directory, profiles)
   const address = await node.start()
   return { address, redisAddress: node.redisAddress, pid: node.pid, stop: () => node.stop() }
 }

@@ -1,4 +1,4 @@
-/** The tables of tenants.ts. Their labels come from the saved results, which name the releases that they measured. */
+/** The tables of tenants.ts. */
 import { ratioSpread, short, table } from '../reports/markdown.ts'
 import { type Loads, medianOf, ratioByRound, valuesOf } from '../reports/rounds.ts'
 import { HOLDFAST } from '../runner/benchmark.ts'
@@ -10,25 +10,21 @@ export const WITHOUT_INDEX = ', no index'
 export function renderTenantSearches(loads: Loads, handle: 'open()' | 'connect()', peer: string): string {
   const titles = Object.keys(Object.values(loads)[0] ?? {})
   const indexed = `${HOLDFAST} ${handle}`
-  const released = titles.find((title) => title !== indexed && title.endsWith(` ${handle}`))
   const columns = [
-    { ours: indexed, heading: 'With an index', others: [peer, released] },
+    { ours: indexed, heading: 'With an index', others: [peer] },
     {
       ours: indexed + WITHOUT_INDEX,
       heading: 'Without',
-      others: [peer, peer + WITHOUT_INDEX, released && released + WITHOUT_INDEX],
+      others: [peer, peer + WITHOUT_INDEX],
     },
   ].map((column) => ({
     ...column,
-    others: column.others.filter((title): title is string => title !== undefined && titles.includes(title)),
+    others: column.others.filter((title) => titles.includes(title)),
   }))
   return table(
     [
       `Searches/s of \`${handle}\``,
-      ...columns.flatMap(({ heading, others }) => [
-        heading,
-        ...others.map((title) => `÷ ${title.replace(` ${handle}`, '')}`),
-      ]),
+      ...columns.flatMap(({ heading, others }) => [heading, ...others.map((title) => `÷ ${title}`)]),
     ],
     Object.entries(loads).map(([load, stores]) => {
       const rates = (title: string): number[] => valuesOf(stores[title], 'perSecond')

@@ -19,7 +19,7 @@ import { FORMS, INDEXINGS, TENANT_PERCENTS, type TenantFilter } from './tenant-f
 import { WITHOUT_INDEX } from './tenant-report.ts'
 
 const SETS = { ...WIDE_SETS, 'text-50k': DATA_SETS['text-50k'], 'fashion-mnist': DATA_SETS['fashion-mnist'] }
-const NAMES = ['library', 'released-library', 'zvec', 'connect', 'released-connect', 'pgvector'] as const
+const NAMES = ['library', 'zvec', 'connect', 'pgvector'] as const
 const PEERS: readonly StoreName[] = ['zvec', 'pgvector']
 const RECALL_MIN = 0.99
 const BUILD_MS_MAX = 4 * 3_600_000
@@ -68,7 +68,7 @@ function indexingsOf({ name }: RunningStore): readonly TenantFilter['indexing'][
   return name === 'zvec' ? zvecIndexings : ownIndexings
 }
 
-function isCurrent({ name }: RunningStore): boolean {
+function isHoldfast({ name }: RunningStore): boolean {
   return name === 'library' || name === 'connect'
 }
 
@@ -88,7 +88,7 @@ async function calibrate(store: RunningStore, data: DataSet, scope: TenantFilter
   }
   const what = `${scope.percent}%, ${scope.form}, ${titleOf({ store, scope })}`
   console.error(`${what}: recall ${recall.toFixed(4)} with ef ${effort ?? 'default'}`)
-  if (recall < RECALL_MIN && isCurrent(store)) process.exitCode = 1
+  if (recall < RECALL_MIN && isHoldfast(store)) process.exitCode = 1
   return { store, scope, effort, recall, figures: callers.map(() => []) }
 }
 
@@ -125,7 +125,7 @@ async function compare(name: string, data: DataSet, stores: readonly RunningStor
     `vectors-tenants-${name}`,
     loads,
     `${method}, with a lowest recall of ${recalls.join(', ')}`,
-    stores.filter(isCurrent).map((store) => store.name),
+    stores.filter(isHoldfast).map((store) => store.name),
   )
 }
 

@@ -8,10 +8,9 @@
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Database } from '../api/api.ts'
-import type { increment } from '../api/increment.ts'
+import { increment } from '../api/increment.ts'
 import type { QueueWorker } from '../api/queue-types.ts'
 import type { RowOf, TypedCollection } from '../api/schema-types.ts'
-import type { connectDatabase } from '../library/remote/connect.ts'
 import { CheckedCounter, sumAudits } from './callers.ts'
 import type { Audit } from './drill-plan.ts'
 import { Load } from './load.ts'
@@ -27,9 +26,6 @@ const POSTS = {
 } as const
 const NEW_POST = { text: 'Growing tomatoes indoors', announcements: 0, views: 0 }
 
-/** The client library. A benchmark passes that of an earlier release. */
-export type Library = { readonly connect: typeof connectDatabase; readonly increment: typeof increment }
-
 type Instance = {
   /** Also the name of its queue, and the slug of the post whose views it counts. */
   readonly name: string
@@ -40,17 +36,11 @@ type Instance = {
 }
 
 export class ApplicationLoad extends Load {
-  readonly #library: Library
   readonly #instances: Instance[] = []
   readonly #workers: QueueWorker[] = []
   /** The slugs of the acknowledged posts, and whether each was seen as announced. */
   readonly #published = new Map<string, boolean>()
   #nextPost = 0
-
-  constructor(library: Library) {
-    super(library)
-    this.#library = library
-  }
 
   async start(url: string): Promise<void> {
     for (let number = 1; number <= INSTANCES; number++) {
@@ -75,7 +65,7 @@ export class ApplicationLoad extends Load {
 
   #startVisitors({ name, db, posts, visits, views }: Instance): void {
     const countView = async (): Promise<number> => {
-      const changes = { views: this.#library.increment(1) }
+      const changes = { views: increment(1) }
       const [post] = await posts.updateMany({ where: { slug: name } }, changes, { returning: ['views'] })
       return post?.views ?? 0
     }
@@ -90,7 +80,7 @@ export class ApplicationLoad extends Load {
     const worker = db.queues.get<{ slug: string }>(name).work(
       (job) =>
         db.transaction(async (tx) => {
-          await tx.table(posts).updateMany({ where: job.data }, { announcements: this.#library.increment(1) })
+          await tx.table(posts).updateMany({ where: job.data }, { announcements: increment(1) })
           tx.complete(job)
         }),
       { onError: (error) => this.callers.recordFailure('worker', error) },

@@ -4,9 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { stat } from 'node:fs/promises'
-import { increment } from '../api/increment.ts'
 import type { CommandContext } from '../cli-support/command-context.ts'
-import { connectDatabase } from '../library/remote/connect.ts'
 import { ApplicationLoad } from './application-load.ts'
 import type { CallReport } from './callers.ts'
 import {
@@ -63,7 +61,7 @@ export function runFaultDrills(
     for (const name of names) {
       const { nodes, method, relays = [], run } = SCRIPTS[name]
       const cluster = new DrillCluster(runner.interrupt, { program: FAULTY_NODE, relays })
-      const load = new ApplicationLoad({ connect: connectDatabase, increment })
+      const load = new ApplicationLoad()
       const script = async (drill: Rehearsal): Promise<void> => {
         await load.start(cluster.url())
         await drill.expectProgress('before the fault')

@@ -7,25 +7,20 @@ import { connectDatabase } from '../library/remote/connect.ts'
 import { Callers } from './callers.ts'
 import type { Audit } from './drill-plan.ts'
 
-type Connect = typeof connectDatabase
-
 export abstract class Load implements AsyncDisposable {
   readonly callers: Callers
-  readonly #connect: Connect
   readonly #handles: Database[] = []
 
-  /** A benchmark passes the `connect` of an earlier release. */
-  constructor({ connect = connectDatabase, thinkMs }: { connect?: Connect; thinkMs?: number } = {}) {
+  constructor({ thinkMs }: { thinkMs?: number } = {}) {
     this.callers = new Callers(thinkMs)
-    this.#connect = connect
   }
 
   /** Counts the acknowledged writes that are lost or duplicated. */
   protected abstract check(db: Database): Promise<Audit>
 
   /** Opens a handle that is closed with the load. */
-  protected async connect(url: string, internals?: Parameters<Connect>[2]): Promise<Database> {
-    const db = await this.#connect(url, {}, internals)
+  protected async connect(url: string, internals?: Parameters<typeof connectDatabase>[2]): Promise<Database> {
+    const db = await connectDatabase(url, {}, internals)
     this.#handles.push(db)
     return db
   }
@@ -39,7 +34,7 @@ export abstract class Load implements AsyncDisposable {
   async audit(urls: readonly string[]): Promise<Audit> {
     let [lostWrites, doubledWrites] = [0, 0]
     for (const url of urls) {
-      await using db = await this.#connect(url, {})
+      await using db = await connectDatabase(url, {})
       const audit = await this.check(db)
       lostWrites = Math.max(lostWrites, audit.lostWrites)
       doubledWrites = Math.max(doubledWrites, audit.doubledWrites)

@@ -2,25 +2,12 @@
 
 import assert from 'node:assert/strict'
 import { and, gte, lt } from '../../../src/api/operators.ts'
-import type * as Holdfast from '../../../src/index.ts'
-import { importFromRelease, LATEST_RELEASE } from '../../../tools/previous-release.ts'
-import { adaptOperatorsTo } from '../../runner/earlier-conditions.ts'
+import { connect, type Database, open } from '../../../src/index.ts'
 import { type DataSet, LIMIT, readBatches, type Scope, uncachedFilters } from '../data-set.ts'
 import { type Configure, type StoreDriver, writeConcurrently } from '../store.ts'
 import { columnsOf, conditionOf, type TenantFilter, valuesOf } from '../tenant-filters.ts'
 
-export async function driversOf(
-  version: 'current' | 'released',
-): Promise<Record<'library' | 'remote', StoreDriver>> {
-  const api =
-    version === 'current'
-      ? await import('../../../src/index.ts')
-      : ((await importFromRelease(LATEST_RELEASE, 'src/index.ts')) as typeof Holdfast)
-  adaptOperatorsTo(api)
-  return { library: library(api), remote: remote(api) }
-}
-
-const library = ({ open }: typeof Holdfast): StoreDriver => ({
+export const library: StoreDriver = {
   build: async ({ data, directory }, timed) => {
     // Only the Milvus port reports the progress of indexing.
     const { untilIndexed } = await import('./milvus.ts')
@@ -46,15 +33,15 @@ const library = ({ open }: typeof Holdfast): StoreDriver => ({
     await db.close()
   },
   open: async ({ data, directory }) => searchesOf(await open({ dataDir: directory }), data),
-})
+}
 
 /** All clients share one connection, as the tasks of an application do. */
-const remote = ({ connect }: typeof Holdfast): StoreDriver => ({
+export const remote: StoreDriver = {
   build: () => assert.fail('connect() searches the collection that the gRPC driver has built'),
   open: async ({ data, redisAddress }) => searchesOf(await connect(`holdfast://${redisAddress}`), data),
-})
+}
 
-async function searchesOf(db: Holdfast.Database, { rows }: DataSet): Promise<Configure> {
+async function searchesOf(db: Database, { rows }: DataSet): Promise<Configure> {
   const items = db.tables.get('items')
   assert.equal(await items.count(), rows)
   const nextFilter = uncachedFilters()
