@@ -1,6 +1,6 @@
 /**
  * Measures the headline figures, saves them in bench/results/headline.json, and renders README.md and the performance page from them.
- * It takes about 12 minutes on two cores, after `bash bench/headline/setup.sh`.
+ * It takes about 14 minutes on two cores, after `bash bench/headline/setup.sh`.
  *
  *   npm run bench -- [--only ROWS] [--discard] [--quick]
  *

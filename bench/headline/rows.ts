@@ -16,7 +16,7 @@ export type Benchmark = {
 const QUICK = '--rounds 1 --seconds 0.2'
 const KEYS = { quick: '--rounds 1 --seconds 0.5 --keys 2000', results: 'keys' }
 
-/** Together, they take about 12 minutes. Every peer has the same rounds and warm-up as Holdfast. */
+/** Together, they take about 14 minutes. Every peer has the same rounds and warm-up as Holdfast. */
 export const BENCHMARKS = {
   posts: {
     title: 'Posts',
@@ -30,6 +30,12 @@ export const BENCHMARKS = {
     quick: `${QUICK} --warm-up 24 --users 32 --busy`,
     results: 'request',
   },
+  calls: {
+    title: 'Single calls',
+    command: 'request/main.ts --only open,postgres,sqlite --loads get,update --rounds 5 --warm-up 9000',
+    quick: `${QUICK} --warm-up 24 --users 32 --busy`,
+    results: 'request',
+  },
   orders: {
     title: 'TPC-C-like transactions',
     command: 'order-entry/main.ts --callers 8 --seconds 5',
@@ -38,7 +44,7 @@ export const BENCHMARKS = {
   },
   jobs: {
     title: 'Jobs',
-    command: 'queues/main.ts --only exactlyOnce,holdfast,bullRedis --seconds 4',
+    command: 'queues/main.ts --only exactlyOnce,holdfast,bullHoldfast,graphile,boss,bullRedis --seconds 4',
     quick: QUICK,
     results: 'queues',
   },
@@ -90,6 +96,12 @@ export type Row = {
 
 const TABLES = { ours: HOLDFAST, peers: { PostgreSQL: POSTGRES } }
 const CHAT = { ...TABLES, benchmark: 'chat', ours: 'open()' } as const
+const CALLS = {
+  benchmark: 'calls',
+  ours: 'open()',
+  peers: { PostgreSQL: POSTGRES, SQLite: 'SQLite' },
+  isInReadme: true,
+} as const
 const JOBS = { benchmark: 'jobs', load: 'Jobs', peers: { 'BullMQ on Redis': 'BullMQ on Redis' } } as const
 const ONE_NODE = {
   benchmark: 'keys',
@@ -99,6 +111,8 @@ const ONE_NODE = {
 const TENANTS = { benchmark: 'tenants', load: '1%, equality, one caller', isInReadme: true } as const
 
 export const ROWS = {
+  'row-by-id': { ...CALLS, title: 'A row by ID, `open()`, one caller', load: 'Row by id' },
+  update: { ...CALLS, title: 'An update of one row, `open()`, one caller', load: 'Update' },
   posts: {
     ...TABLES,
     title: 'Posts and their jobs, `connect()`, 32 callers',
@@ -119,7 +133,9 @@ export const ROWS = {
     ...JOBS,
     title: 'At-least-once jobs',
     ours: `${HOLDFAST}, at least once`,
+    peers: { ...JOBS.peers, 'Graphile Worker': 'Graphile Worker', 'pg-boss': 'pg-boss, polling' },
   },
+  bullmq: { ...JOBS, title: 'BullMQ on Holdfast', ours: 'BullMQ on Holdfast' },
   set: { ...ONE_NODE, title: 'Synced SET, one node', load: 'SET', isInReadme: true },
   get: { ...ONE_NODE, title: 'GET, one node', load: 'GET' },
   'set-replicated': {

@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { type Headline, renderHeadline } from '../headline/figures.ts'
+import { BENCHMARKS, ROWS } from '../headline/rows.ts'
 import { type Comparison, RESULTS, readRuns } from '../results.ts'
 import { POSTGRES } from '../runner/benchmark.ts'
 import { renderTenantSearches } from '../vectors/tenant-report.ts'
@@ -35,6 +36,16 @@ function withoutStores(loads: Loads, ...names: string[]): Loads {
   return Object.fromEntries(Object.entries(loads).map(([load, stores]) => [load, kept(stores)]))
 }
 
+/** The headline has these loads for `open()`, and a figure stands only once. */
+function withoutHeadlineLoads(loads: Loads): Loads {
+  const inHeadline = Object.values(ROWS).filter(
+    ({ benchmark }) => BENCHMARKS[benchmark].results === 'request',
+  )
+  return Object.fromEntries(
+    Object.entries(loads).filter(([load]) => !inHeadline.some((row) => row.load === load)),
+  )
+}
+
 /** A benchmark's handles may come from different runs, so each table has one kind of handle and the peers of its run. */
 function tableBlocks(): Record<string, string> {
   const tables =
@@ -49,7 +60,11 @@ function tableBlocks(): Record<string, string> {
   const embedded = ['open()', 'open(), no signals']
   const figures = ['perSecond', 'cpuUs'] as const
   return {
-    request: block('request', tables(figures, embedded, ['shared', 'connect()']), 'open'),
+    request: block(
+      'request',
+      (loads) => tables(figures, embedded, ['shared', 'connect()'])(withoutHeadlineLoads(loads)),
+      'open',
+    ),
     'request-remote': block('request', tables(figures, ['connect()'], [...embedded, 'SQLite']), 'connect'),
     relations: block('relations', tables(figures, ['open()'], ['connect()']), 'open'),
     'relations-remote': block('relations', tables(['cpuUs'], ['connect()'], embedded), 'connect'),

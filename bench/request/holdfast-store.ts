@@ -44,5 +44,6 @@ export async function holdfastStore(db: Database): Promise<ChatStore> {
         await tx.table(users).update([id], { sent })
         await tx.table(messages).insert([message])
       }, options),
+    update: ({ id, sent }, options) => users.update([id], { sent }, options),
   }
 }

@@ -1,12 +1,12 @@
 /**
- * A whole request, one chat turn, on Holdfast and on PostgreSQL with pgvector; its single calls also on SQLite. Needs
- * bench/application/setup.sh.
+ * A whole request, one chat turn, on Holdfast and on PostgreSQL with pgvector; its single calls, and an update of one row, also on
+ * SQLite. Needs bench/application/setup.sh.
  *
  *   node bench/request/main.ts [--only open,shared,connect,sqlite,postgres] [--loads turns,turn,get,gets,…]
  *     [--no-signals] [--rounds 3] [--seconds 10] [--warm-up 12000] [--users 128] [--busy] [--profile DIRECTORY]
  *
  * `--seconds` applies to the turns of 32 callers; a load with one writer runs for at most a second, and one of reads for 0.4 s.
- * `--warm-up` is a number of calls.
+ * `--warm-up` is a number of calls of each kind.
  * `--no-signals` adds each handle without abort signals. `--busy` does not wait for the host to become idle. `--profile` saves a CPU
  * profile of each load and thread, and lists the functions with the most self time.
  */
@@ -29,7 +29,7 @@ import type { Outcome } from '../runner/callers.ts'
 import { type Contender, compare, warmUp } from '../runner/compare.ts'
 import { startTaskProcess } from '../runner/task-process.ts'
 import type { Setup, Task } from './application-process.ts'
-import { CALLERS, type CallName, LOADS, type LoadName } from './workload.ts'
+import { CALLERS, type CallName, LOADS, type LoadName, TURN_CALLS } from './workload.ts'
 
 type Subject = {
   /** The processes that run Holdfast's code. */
@@ -120,6 +120,27 @@ async function profile({ probed, under }: Subject, load: LoadName, directory: st
   }
 }
 
+/** One contender for each kind of call that the loads make. A turn also warms up the calls that it consists of. */
+function toWarmUp({ under }: Subject): Contender[] {
+  const byCall = new Map<CallName, Contender>()
+  for (const load of loads)
+    for (const contender of under(load)) byCall.getOrInsert(LOADS[load].call, contender)
+  if (byCall.has('turn')) for (const call of TURN_CALLS) byCall.delete(call)
+  return [...byCall.values()]
+}
+
+function writes(load: LoadName): boolean {
+  return ['turn', 'commit', 'update'].includes(LOADS[load].call)
+}
+
+/** The duration of a round, and the name of the loads that share it. */
+function roundOf(load: LoadName): { readonly ms: number; readonly kind: string } {
+  if (load === 'turns') return { ms, kind: `the turns of ${CALLERS} callers` }
+  return writes(load)
+    ? { ms: Math.min(ms, ONE_WRITER_MS), kind: 'one writer' }
+    : { ms: Math.min(ms, READS_MS), kind: 'reads' }
+}
+
 const subjects: Subject[] = []
 for (const name of names) {
   const isHandle = HANDLES.includes(name)
@@ -128,19 +149,16 @@ for (const name of names) {
 }
 // The vector indexes are built first, because a subject that waited for them would lose its optimized code.
 await settle(2_000)
-// A turn warms up all four calls, and the turns come first among the loads.
-const firstLoads = subjects.flatMap(({ under }) => loads.flatMap(under).slice(0, 1))
-await warmUp(firstLoads, warmUpCalls)
+await warmUp(subjects.flatMap(toWarmUp), warmUpCalls)
 await settle(2_000)
 const results: Record<string, StoreRounds> = {}
 for (const load of loads) {
-  const { title, call, callers } = LOADS[load]
-  const writes = call === 'turn' || call === 'commit'
+  const { title, callers } = LOADS[load]
   const plan = {
     callers,
     rounds,
-    ms: load === 'turns' ? ms : Math.min(ms, writes ? ONE_WRITER_MS : READS_MS),
-    settle: writes ? () => settle(200) : undefined,
+    ms: roundOf(load).ms,
+    settle: writes(load) ? () => settle(200) : undefined,
   }
   results[title] = await compare(
     title,
@@ -150,9 +168,10 @@ for (const load of loads) {
   if (values.profile !== undefined)
     for (const subject of subjects) await profile(subject, load, values.profile)
 }
+const durations = new Set(loads.map(roundOf).map((round) => `${round.ms / 1_000} s for ${round.kind}`))
 report(
   'request',
   results,
-  `${rounds} rounds of ${ms / 1_000} s for the turns of ${CALLERS} callers, ${Math.min(ms, ONE_WRITER_MS) / 1_000} s for one writer and ${Math.min(ms, READS_MS) / 1_000} s for reads`,
+  `${rounds} rounds of ${new Intl.ListFormat('en-GB').format(durations)}`,
   names.filter((name) => HANDLES.includes(name)),
 )

@@ -16,6 +16,7 @@ const NOTES = `
 const GET = 'SELECT id, name, sent FROM users WHERE id = $1'
 const RECENT = `SELECT id, body FROM messages WHERE owner = $1 ORDER BY created DESC LIMIT ${RECENT_MESSAGES}`
 const SEARCH = `SELECT id, body FROM notes WHERE owner = $1 ORDER BY vector <-> $2 LIMIT ${HITS}`
+const UPDATE = 'UPDATE users SET sent = $2 WHERE id = $1'
 /** One statement, so the commit takes one round trip. */
 const COMMIT = `WITH updated AS (UPDATE users SET sent = $3 WHERE id = $2) INSERT INTO messages VALUES ($1, $2, $3, $4)`
 
@@ -45,6 +46,7 @@ export function postgresStore(postgres: Postgres): ChatStore {
     search: (owner, vector) => postgres.rows<Text>(SEARCH, owner, encodeVector(vector)),
     commit: async (_user, { id, owner, created, body }) =>
       assert.equal((await postgres.query(COMMIT, [id, owner, created, body])).rowCount, 1),
+    update: async ({ id, sent }) => (await postgres.query(UPDATE, [id, sent])).rowCount ?? 0,
   }
 }
 
@@ -53,7 +55,7 @@ export function sqliteStore(path: string): ChatStore {
   db.exec(
     `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA cache_size = -262144; ${TABLES.replaceAll('uuid', 'text')}`,
   )
-  const [get, recent] = [db.prepare(GET), db.prepare(RECENT)]
+  const [get, recent, update] = [db.prepare(GET), db.prepare(RECENT), db.prepare(UPDATE)]
   const [begin, commit] = [db.prepare('BEGIN'), db.prepare('COMMIT')]
   const putUser = db.prepare('REPLACE INTO users VALUES ($id, $name, $sent)')
   const putMessage = db.prepare('INSERT INTO messages VALUES ($id, $owner, $created, $body)')
@@ -74,5 +76,6 @@ export function sqliteStore(path: string): ChatStore {
       putMessage.run(message)
       commit.run()
     },
+    update: async ({ id, sent }) => Number(update.run({ $1: id, $2: sent }).changes),
   }
 }

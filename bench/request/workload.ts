@@ -22,9 +22,11 @@ export const LOADS = {
   recents: { title: `Last 20, ${CALLERS} callers`, call: 'recent', callers: CALLERS },
   searches: { title: `Search, ${CALLERS} callers`, call: 'search', callers: CALLERS },
   commit: { title: 'Commit', call: 'commit', callers: 1 },
+  update: { title: 'Update', call: 'update', callers: 1 },
 } as const
 export type LoadName = keyof typeof LOADS
 export type CallName = (typeof LOADS)[LoadName]['call']
+export const TURN_CALLS = ['get', 'recent', 'search', 'commit'] as const
 /** No two callers use one `user` at a time. */
 export type Calls = Partial<Record<CallName, (user: number, options?: RequestOptions) => Promise<unknown>>>
 
@@ -51,6 +53,8 @@ export type ChatStore = {
   search?(user: string, vector: Float32Array, options?: RequestOptions): Promise<readonly Text[]>
   /** Writes both rows atomically, and resolves after the sync. */
   commit(user: User, message: Message, options?: RequestOptions): Promise<void>
+  /** Sets `sent` in the user's row, and resolves after the sync with the number of updated rows. */
+  update(user: User, options?: RequestOptions): Promise<number>
 }
 
 const messageOf = (owner: string, created: number): Message => ({
@@ -97,13 +101,18 @@ export async function loadChat(store: ChatStore, users: number): Promise<Calls> 
       state.newest = messageOf(state.user.id, state.user.sent)
       return store.commit(state.user, state.newest, options)
     },
+    update: async (user, options) => {
+      const state = stateOf(user)
+      state.user = { ...state.user, sent: state.user.sent + 1 }
+      assert.equal(await store.update(state.user, options), 1)
+    },
   } satisfies Calls
-  if (store.search === undefined) return { get: steps.get, recent: steps.recent, commit: steps.commit }
-  const inOrder = Object.values(steps)
+  const { search: _search, ...withoutSearch } = steps
+  if (store.search === undefined) return withoutSearch
   return {
     ...steps,
     turn: async (user, options) => {
-      for (const step of inOrder) await step(user, options)
+      for (const call of TURN_CALLS) await steps[call](user, options)
     },
   }
 }
