@@ -9,12 +9,6 @@ export function table(headings: readonly string[], rows: readonly (readonly stri
   return `${line(headings)}|${'---|'.repeat(headings.length)}\n${rows.map(line).join('')}`
 }
 
-export function spread(summary: Summary | null, digits: number): string {
-  if (summary === null) return DASH
-  const show = (value: number): string => value.toFixed(digits)
-  return `${show(summary.median)} (${show(summary.min)}–${show(summary.max)})`
-}
-
 /** The median of the ratios, and their range if the rounds differ. */
 export function ratioSpread(ratios: Summary | null): string {
   if (ratios === null) return DASH
