@@ -85,6 +85,7 @@ export class SimIndexes {
     const postings = this.#openPostings(random.fork('postings'), logger)
     const host = new ViewHost(indexes, null, files, undefined, undefined, postings)
     host.planner = READ_PLANNER
+    host.lastViewId = random.fork('view IDs').u32() * 2 ** 20
     const pauses = random.fork('maintenance')
     host.maintenance.runWith(function step(steps): void {
       clock.setTimer(pauses.next() * STEP_PAUSE_MS_MAX, () => {

@@ -250,7 +250,13 @@ export class SimNode {
     const logger = watchLogger(this.#world.log.logger(this.host), checkError)
     this.views =
       this.#indexes?.views(clock, random.fork('indexes'), logger) ??
-      createLocalViews(null, Object.assign(new ViewHost(), { planner: READ_PLANNER }))
+      createLocalViews(
+        null,
+        Object.assign(new ViewHost(), {
+          planner: READ_PLANNER,
+          lastViewId: random.fork('view IDs').u32() * 2 ** 20,
+        }),
+      )
     this.#lostListeners = []
     this.views.onLost = (listener) => void this.#lostListeners.push(listener)
     const engineSpace = this.#world.capacityBytes === null ? null : new SimEngineSpace(this.#disk)

@@ -199,7 +199,7 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
   'results-uncompared': [
     protocol('only a write that changes a result repeats the callback'),
     'src/state/tables/executor/execute.ts',
-    'digestOf(table, compared, outcome) === expected',
+    'isDigestOf(expected, table, compared, outcome)',
     'true',
   ],
   'pending-rows-ignored': [

@@ -19,6 +19,7 @@ import { RECOVERY_TESTS } from './recoveries.ts'
 import { REPLACEMENT_TESTS } from './replacements.ts'
 
 const BATCHES = 'sim/regressions/library/read-batches.test.ts'
+const UNCHANGED_READS = 'src/server/views/unchanged-reads.test.ts'
 const PROGRAMS = 'src/server/views/run-program.test.ts'
 const RECEIPTS = 'sim/regressions/library/commit-receipts.test.ts'
 const CALLBACKS = 'sim/regressions/library/transaction-callbacks.test.ts'
@@ -350,6 +351,17 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   'executor-reads-own-expired-row': { file: PROGRAMS, title: 'no expired row' },
   'executor-reads-stored-expired-row': { file: PROGRAMS, title: 'no expired row' },
   'executor-digest-omits-cells': { file: PROGRAMS, title: 'a read is stale' },
+  'unchanged-read-trusts-other-view': { file: UNCHANGED_READS, title: 'another view' },
+  'unchanged-read-survives-table-change': { file: UNCHANGED_READS, title: 'another view' },
+  'unchanged-read-ignores-expiry': { file: UNCHANGED_READS, title: 'rows can expire' },
+  'unchanged-read-ignores-phantoms': { file: UNCHANGED_READS, title: 'any write to its shard' },
+  'unchanged-read-ignores-later-rows': { file: UNCHANGED_READS, title: 'one of its keys' },
+  'unchanged-read-ignores-deletions': { file: UNCHANGED_READS, title: 'one of its keys' },
+  'unchanged-read-ignores-drafts': { file: UNCHANGED_READS, title: 'not in the view yet' },
+  'unchanged-read-skips-overlay': { file: UNCHANGED_READS, title: 'not in the view yet' },
+  'unchanged-read-unwatched': { file: UNCHANGED_READS, title: 'starving' },
+  'unchanged-read-versioned-late': { file: UNCHANGED_READS, title: 'between the steps' },
+  'unchanged-read-versions-own-rows': { file: UNCHANGED_READS, title: 'has seen an own row' },
   'executor-receipt-not-searched': { file: RECEIPTS, title: 'only read is renamed' },
   'transactions-read-row-unwatched': { file: PROGRAMS, title: 'a filter watches' },
   'transactions-counted-row-unwatched': { file: PROGRAMS, title: 'a filter watches' },

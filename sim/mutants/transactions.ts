@@ -28,7 +28,7 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'transactions-aggregate-unchecked',
     'a commit compares the result of an aggregate',
     'src/state/tables/executor/digest.ts',
-    'text += toWideJson(groups)',
+    'put(toWideJson(groups))',
     'void groups',
   ),
   bug(

@@ -11,7 +11,7 @@
  */
 
 import assert from 'node:assert/strict'
-import { randomInt } from 'node:crypto'
+import { randomBytes, randomInt } from 'node:crypto'
 import { linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
@@ -150,6 +150,7 @@ const host = new ViewHost(
   postings,
 )
 host.planner = READ_PLANNER
+host.lastViewId = Number(randomBytes(8).readBigUInt64LE() >> 12n)
 host.monotonicMs = () => performance.now()
 const scheduler = new TaskScheduler(sendAnswers, (flag) => Atomics.load(flags, flag) !== 0)
 host.maintenance.runWith((steps) => setImmediate(() => scheduler.start(steps)))

@@ -1,4 +1,4 @@
-/** A commit repeats the reads of its transaction once, and equal rows then have equal digests. */
+/** A commit repeats the reads of its transaction at most once, and equal rows then have equal digests. */
 
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
@@ -25,7 +25,7 @@ for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range
         })
         return { ...result, repeats: queries.callCount() - result.attempts }
       }
-      assert.deepEqual(await after(() => {}), { attempts: 1, found: 1, repeats: 1 })
+      assert.deepEqual(await after(() => {}), { attempts: 1, found: 1, repeats: 0 })
       assert.deepEqual(await after(() => outside.update([1], { n: 2 })), {
         attempts: 1,
         found: 1,
@@ -39,9 +39,9 @@ for (const [kind, where] of Object.entries({ 'an equality': { n: 999 }, 'a range
       assert.deepEqual(await after(() => outside.update([1], { n: 999 })), {
         attempts: 2,
         found: 2,
-        repeats: 2,
+        repeats: 1,
       })
-      assert.deepEqual(await after(() => outside.delete([999])), { attempts: 2, found: 1, repeats: 2 })
+      assert.deepEqual(await after(() => outside.delete([999])), { attempts: 2, found: 1, repeats: 1 })
     }))
 
 test('a transaction that reads its own rows commits at once', () =>

@@ -127,7 +127,7 @@ export function planPreview(
       isWatching: isPartial,
       statements: [{ operations: earlier }, { operations }],
     }),
-    conclude({ conclusion, watches, nowMs }) {
+    conclude({ conclusion, watches, nowMs, version }) {
       assert(
         conclusion.kind === 'done' || conclusion.kind === 'rejected',
         'the caller must generate another key',
@@ -137,7 +137,7 @@ export function planPreview(
           ? (conclusion.effects[1] as Effect[])
           : Rejection.from(conclusion.rejection)
       const compared = outcome instanceof Rejection ? undefined : comparedIn(statement, table)
-      const digest = digestOf(tableLayoutOf(table), compared, outcome)
+      const digest = digestOf(tableLayoutOf(table), compared, outcome, version)
       const reply: PreviewReply = { collection: table.id, observed: { digest } }
       if (nowMs !== undefined) reply.observed.nowMs = nowMs
       if (isSharded) reply.shardValues = shardValues

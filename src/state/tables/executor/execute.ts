@@ -10,7 +10,7 @@
 import assert from 'node:assert/strict'
 import type { Task } from '../common/task.ts'
 import { assigns } from './assignments.ts'
-import { digestOf, type StatementOutcome } from './digest.ts'
+import { isDigestOf, previewedReadOf, type StatementOutcome } from './digest.ts'
 import { Draft } from './draft.ts'
 import { batchesOfDraft } from './draft-batches.ts'
 import { runOperation } from './operations.ts'
@@ -33,6 +33,13 @@ import { requireUnique } from './unique-rows.ts'
 
 /** The executor yields after this many statements. */
 const STEP_STATEMENTS = 256
+/** The operations that read one shard and write nothing. */
+const PLAIN_READS: ReadonlySet<RowOperation['kind']> = new Set([
+  'get',
+  'query',
+  'count',
+  'aggregate',
+] as const)
 
 /** Whether a statement has its `expected` result. */
 function hasExpectedResult(
@@ -41,20 +48,34 @@ function hasExpectedResult(
   table: TableLayout,
 ): boolean {
   if (expected === null) return true
-  if (typeof expected === 'string') return digestOf(table, compared, outcome) === expected
+  if (typeof expected === 'string') return isDigestOf(expected, table, compared, outcome)
   return !(outcome instanceof Rejection) && outcome.reduce((sum, { result }) => sum + result, 0) === expected
+}
+
+/** Whether the statement is a read whose rows are those of its preview, so that the commit need not repeat it. */
+function isUnchangedRead({ expected, operations }: ProgramStatement, drafts: readonly Draft[]): boolean {
+  const operation = operations.length === 1 ? operations[0] : undefined
+  if (typeof expected !== 'string' || operation === undefined || !PLAIN_READS.has(operation.kind))
+    return false
+  const read = previewedReadOf(expected)
+  const keys = operation.kind === 'get' ? operation.keys : null
+  return read !== null && draftOf(drafts, operation).isUnchanged(read, keys)
 }
 
 /** Runs a program and discards its writes. A program with the goal `write` fails as it would in a round (execute-round.ts). */
 export function* executeProgram(program: Program, stores: readonly RowStore[]): Task<Execution> {
   const { goal, isWatching = false } = program
   const drafts = stores.map((store) => new Draft(store, isWatching))
+  // Writes may arrive between the steps of a read, so only the version before its first step precedes all that it has seen.
+  const began = stores.length === 1 ? stores[0]?.version : undefined
   const conclusion = yield* runOnDrafts(program, drafts)
   // Building the batches checks the size of each row.
   if (goal === 'write' && conclusion.kind === 'done') for (const draft of drafts) yield* batchesOfDraft(draft)
   const watches = isWatching ? drafts.map(({ reads }) => reads.watches) : []
   const nowMs = stores.find(hasExpiringRows)?.nowMs
-  return nowMs === undefined ? { conclusion, watches } : { conclusion, watches, nowMs }
+  // The commit may lack one of these own rows, such as that of an update which then selects another row.
+  const version = drafts[0]?.hasWritten === true ? undefined : began
+  return { conclusion, watches, nowMs, version }
 }
 
 function hasExpiringRows({ expires }: RowStore): boolean {
@@ -74,6 +95,7 @@ export function* runOnDrafts(
       if (at % STEP_STATEMENTS === STEP_STATEMENTS - 1) yield
       const statement = statements[at] as ProgramStatement
       if (statement.expected === undefined) effects.push(yield* runStatement(statement, drafts, keeper))
+      else if (isUnchangedRead(statement, drafts)) continue
       else if (!(yield* repeatStatement(statement, drafts, keeper))) isStale = true
       // A watching transaction runs to its end, so that it can hold all of its rows for its next attempt.
       if (isStale && !isWatching) break

@@ -41,6 +41,8 @@ const DEAD_ROWS_MIN = 1_024
 const PADDING_BYTES_MAX = 16 * 1024 * 1024
 
 export class ShardView {
+  /** The `view` of a `ViewVersion`, which the owner assigns. */
+  id: number | null = null
   #schema: Schema
   readonly #arena: VectorArena
   readonly #segments: Segment[] = []
@@ -328,6 +330,11 @@ export class ShardView {
       setBits(living, row, row + 1)
     }
     return living
+  }
+
+  /** The rows of the records up to `sequence` are before this position, and all later rows at or after it. */
+  endOfRecord(sequence: number): number {
+    return this.#origins.endOf(sequence)
   }
 
   /** Rounds a number of leading rows of a segment up to the end of a record, or down to the end of the segment. */
