@@ -36,7 +36,16 @@ export function isBucketShard(shard: ByteString): boolean {
   return shard.startsWith(BUCKETED_SHARD_PREFIX)
 }
 
+/** A write looks up the slot of each of its shards several times. */
+const knownSlots = new Map<ByteString, Slot>()
+const KNOWN_SLOTS_MAX = 4_096
+
 export function slotOfShard(shard: ByteString): Slot {
-  if (!isBucketShard(shard)) return slotOf(shard)
-  return (FIRST_BUCKET_SLOT + (shard.charCodeAt(shard.length - 1) % BUCKET_COUNT)) as Slot
+  const known = knownSlots.get(shard)
+  if (known !== undefined) return known
+  const bucket = shard.charCodeAt(shard.length - 1) % BUCKET_COUNT
+  const slot = isBucketShard(shard) ? ((FIRST_BUCKET_SLOT + bucket) as Slot) : slotOf(shard)
+  if (knownSlots.size === KNOWN_SLOTS_MAX) knownSlots.clear()
+  knownSlots.set(shard, slot)
+  return slot
 }
