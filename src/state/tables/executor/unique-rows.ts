@@ -86,9 +86,25 @@ export function* conflictingRows(
 
 /** The stored and own rows that equal one of `rows` under `rule`. It may add own rows that only have the same hash. */
 export function* rivalsOf(draft: Draft, rows: readonly RowVersion[], rule: UniqueRule): Task<RowVersion[]> {
-  const candidates = draft.writeCount === 0 ? [] : draft.own.candidates([watchOf(draft.table, rows, rule)])
-  const own = candidates.filter((row) => draft.isVisible(row))
+  const own =
+    draft.writeCount === 0 ? [] : ownCandidates(draft, rows, rule).filter((row) => draft.isVisible(row))
   return own.concat(yield* storedRivals(draft, rows, rule))
+}
+
+/** A draft has its rows by key, so only other rules need an index of their values. */
+function ownCandidates({ table, own }: Draft, rows: readonly RowVersion[], rule: UniqueRule): RowVersion[] {
+  if (!isKeyRule(table, rule)) return own.candidates([watchOf(table, rows, rule)])
+  const { latest } = own
+  return keysOfRows(table, rows).flatMap((key) => latest.get(key) ?? [])
+}
+
+function isKeyRule({ key }: TableLayout, { fields, folded, where }: UniqueRule): boolean {
+  return fields.length === 1 && fields[0] === key.id && folded === undefined && where === undefined
+}
+
+function keysOfRows(table: TableLayout, rows: readonly RowVersion[]): Key[] {
+  const keys = rows.map((row) => row.keyIn(table))
+  return keys.length === 1 ? keys : [...new Set(keys)]
 }
 
 /** The draft's own rows that equal `row` under `rule`. It watches the values too, so that a partial preview receives all such rows. */
@@ -128,16 +144,13 @@ export function* rowsWithValues(
   rule: UniqueRule,
 ): Task<RowVersion[]> {
   const { table } = store
-  const read = fieldsReadBy(rule)
   if (
-    read.length === 1 &&
-    read[0] === table.key.id &&
-    rule.folded === undefined &&
+    isKeyRule(table, rule) &&
     table.isLoaded &&
     !table.hasDroppedPartitions &&
     rows.length <= PROBE_ROWS.single
   )
-    return yield* store.get([...new Set(rows.map((row) => row.keyIn(table)))], [table.key.id], false)
+    return yield* store.get(keysOfRows(table, rows), rule.fields, false)
   const fields = rule.fields.map((id) => fieldIn(table, id))
   const wanted = rows.filter(
     (row) => isCovered(table, row, rule) && fields.every((field) => row.cell(field) !== null),
@@ -148,7 +161,7 @@ export function* rowsWithValues(
     if (from > 0) yield
     const query: RowQuery = {
       filter: equalToAny(table, wanted.slice(from, from + size), rule),
-      fields: [table.key.id, ...read],
+      fields: [table.key.id, ...fieldsReadBy(rule)],
       limit: Number.MAX_SAFE_INTEGER,
       isProbe: true,
     }
