@@ -93,7 +93,8 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     sentinelName: values['sentinel-name'],
     drainTimeoutMs: values['drain-timeout'],
     snapshots: {
-      store: values['snapshot-store'],
+      // A node without a volume loses its data directory at each deployment, and backups do not contain the snapshots.
+      store: values['snapshot-store'] ?? (values['restore-if-empty'] ? values['backup-to'] : null),
       localStore: pathToFileURL(values['data-dir']).href,
       keepDroppedMs: values['snapshot-keep-dropped'],
       restoreTimeoutMs: values['restore-timeout'],

@@ -446,7 +446,8 @@ export const OPTIONS = {
   'snapshot-store': option({
     kind: storeKind,
     default: null,
-    computedDefault: 'the data directory on a single node; none in a larger cluster',
+    computedDefault:
+      'the data directory on a single node, or `backup-to` with `restore-if-empty`; none in a larger cluster',
     summary: 'Object store for table snapshots',
     detail:
       'A cluster of several nodes needs one store that all of them reach. It may be the same as `backup-to`. `backup-key` also encrypts snapshots.',

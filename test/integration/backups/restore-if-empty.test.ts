@@ -109,6 +109,21 @@ for (const [name, settings] of [
     },
   )
 
+test('a snapshot outlasts its instance without a snapshot-store', OPTIONS, async (t) => {
+  const { start } = await prepare(t, {})
+  const first = await start()
+  const notes = await first.tables.create('notes', { schema: { body: 'string' } })
+  await notes.insert([{ id: 1, body: 'kept' }])
+  await first.snapshots.create('notes', 'before')
+  await until(async () => (await first.snapshots.describe('notes', 'before')).state === 'COMMITTED')
+  await notes.delete([1])
+  await first.close()
+
+  const next = await start()
+  const restored = await next.snapshots.restore({ table: 'notes', snapshot: 'before' }, 'restored')
+  assert.deepEqual(await restored.get([1]), [{ id: 1, body: 'kept' }])
+})
+
 test(
   'a new instance takes over from a running one, which refuses calls and is not ready until the new one stops',
   OPTIONS,
