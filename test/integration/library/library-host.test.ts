@@ -58,6 +58,8 @@ test('a collection that a Milvus client creates from a description has its uniqu
     await rows.insert([row])
     await assert.rejects(rows.insert([{ ...row, id: 2, a: 2 }]), { code: 'uniqueViolation' })
     assert.equal(await create(), '')
+    await rows.dropIndex('a')
+    assert.match(await create(), /has rows, but lacks the unique constraint on a;/)
   } finally {
     await client.closeConnection()
   }

@@ -1,7 +1,7 @@
 /** Shows unique constraints to Milvus clients. DescribeCollection lists them in a property, which CreateCollection accepts. */
 
-import { UNIQUE_PROPERTY } from '../../../state/tables/catalog/constraints.ts'
-import type { Properties, Table } from '../../../state/tables/catalog/tables.ts'
+import { UNIQUE_PROPERTY, uniqueOn } from '../../../state/tables/catalog/constraints.ts'
+import { type Properties, type Table, tableNamed } from '../../../state/tables/catalog/tables.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { listUnique, ruleOf } from '../../export-format/copy-definitions.ts'
 import { type Call, describedTable } from '../../tables/call/call.ts'
@@ -37,10 +37,14 @@ export async function defineWithUnique(call: Call, target: OfCollection, wanted:
   await createOrRepeat(call, creation)
   for (const names of lists) {
     const collection = await describedTable(call, targetOf(target))
-    if (!(await addUniqueIfEmpty(call, collection, ruleOf(collection.schema, names))))
-      call.logger.warning('the collection already has rows; add its unique constraint with createIndex()', {
-        collection: collection.name,
-        fields: names,
-      })
+    const rule = ruleOf(collection.schema, names)
+    if (await addUniqueIfEmpty(call, collection, rule)) continue
+    // A concurrent creation may have added the constraint, and its client may then have written the rows.
+    const current = tableNamed(await call.catalog.read(), creation.database, collection.name)
+    if (current === null || uniqueOn(current, rule)?.isValid !== true)
+      throw new RequestError(
+        'parameterInvalid',
+        `the collection exists and has rows, but lacks the unique constraint on ${names}; add it with the library's createIndex()`,
+      )
   }
 }
