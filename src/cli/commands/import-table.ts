@@ -123,7 +123,7 @@ export function addDatabaseImports(parent: Command, context: CommandContext, fin
           '--allow-loss <KINDS>',
           `accept these kinds of changed values and lost rules: ${LOSSES.join(', ')}; repeatable`,
         )
-          .argParser(addLosses)
+          .argParser(lossParser(LOSSES))
           .default([], 'none'),
       )
       .option('--database <NAME>', 'database that receives the tables', 'default')
@@ -146,11 +146,11 @@ function withTargetFlags(command: Command): Command {
     .option('--replace', 'let a row replace a stored or earlier row with its primary key, instead of failing')
     .addOption(
       new Option(
-        '--allow-loss <KIND>',
-        'let the TTL of each row restart in a new table with collection.ttl.seconds',
+        '--allow-loss <KINDS>',
+        'in a new table, let the TTL of each row restart (ttl), or omit a reference that cannot be added (rule); repeatable',
       )
-        .choices(['ttl'])
-        .argParser(parseTtlLoss),
+        .argParser(lossParser(['ttl', 'rule']))
+        .default([], 'none'),
     )
     .option('--restart', 'start from the first row instead of resuming')
     .option('--no-load', 'do not load a new table')
@@ -216,15 +216,12 @@ function addPair(text: string, pairs: ReadonlyMap<string, string>): Map<string, 
   return new Map(pairs).set(text.slice(0, at), text.slice(at + 1))
 }
 
-function addLosses(text: string, losses: readonly Loss[]): Loss[] {
-  const names = text.split(',')
-  if (names.every(isLoss)) return [...losses, ...names]
-  throw new InvalidArgumentError(`Use ${LOSSES.join(', ')}, separated by commas.`)
-}
-
-function parseTtlLoss(text: string): Loss[] {
-  if (text === 'ttl') return [text]
-  throw new InvalidArgumentError('Use ttl.')
+function lossParser(allowed: readonly Loss[]): (text: string, earlier: readonly Loss[]) => Loss[] {
+  return (text, earlier) => {
+    const names = text.split(',')
+    if (names.every(isLoss) && names.every((name) => allowed.includes(name))) return [...earlier, ...names]
+    throw new InvalidArgumentError(`Use ${allowed.join(', ')}, separated by commas.`)
+  }
 }
 
 function parseCount(text: string): number {

@@ -20,6 +20,7 @@ import { parseExactJson } from '../../state/tables/values/exact-json.ts'
 import { INTEGER_TEXT } from '../../state/tables/values/scalar-values.ts'
 import { lacksOffset, parseTimestamp } from '../../state/tables/values/timestamps.ts'
 import { toBase64Value, toIsoDate } from '../../transfer/import/files/declared-text.ts'
+import { markField } from '../../transfer/import/mark-microseconds.ts'
 import type { View, ViewFlags } from './view.ts'
 
 export type ChangeFlags = Pick<ViewFlags, 'filter'> & {
@@ -50,29 +51,23 @@ export async function changeRows(
     const now = await call('count', name, selection)
     if (now !== count) throw invalidArgument(`the selection now has ${rowsText(now)}; nothing was changed`)
   }
-  if (changes !== null) await markMicroseconds(call, name, fields, changes, context)
+  if (changes !== null) await markMicroseconds(call, name, fields, changes)
   const change: RowChange =
     changes === null ? ['Delete', name, selection] : ['Update', name, selection, undefined, { changes }]
   const rows = ((await sendAlone({ call }, ['change', change])) as number | null) ?? count
   return { json: { rows }, text: `${verb}d ${rowsText(rows)}\n` }
 }
 
-/** Without the mark, a row would not match the `Date` that is read from it. A refusal does not stop the update. */
+/** Without the mark, a row would not match the `Date` that is read from it. */
 async function markMicroseconds(
   call: CallNode,
   table: string,
   fields: readonly FieldDescription[],
   changes: Row,
-  context: CommandContext,
 ): Promise<void> {
   for (const { name, type, hasMicroseconds } of fields) {
     const time = type === 'Timestamptz' && !hasMicroseconds ? parseTimestamp(String(changes[name])) : null
-    if (time === null || time % 1_000n === 0n) continue
-    await call('alterField', table, name, { microseconds: true }).catch((error: unknown) =>
-      context.writeError(
-        `warning: field '${name}': a Date in where will not equal a time with microseconds: ${(error as Error).message}\n`,
-      ),
-    )
+    if (time !== null && time % 1_000n !== 0n) await markField(call, table, name)
   }
 }
 

@@ -7,11 +7,17 @@
 
 import type { CallNode } from '../../api/operations/table.ts'
 import { showText } from '../../base/display/show-bytes.ts'
+import type { StorageError } from '../../base/errors/errors.ts'
 import type { Reporter } from '../../cli-support/progress-bar.ts'
 import type { Definition } from '../../server/export-format/definition-format.ts'
 import type { DeclaredReference } from '../../state/tables/catalog/references.ts'
 import { isRefusal } from '../node-connection.ts'
+import { invalidInput } from './source.ts'
 import { hasTable } from './staging.ts'
+
+const NO_PARENT = 'that table does not exist'
+
+type LostReference = { readonly reference: DeclaredReference; readonly reason: string }
 
 /**
  * Adds a reference, for which the node checks the child's rows. Returns null on success, or else the node's reason for refusing it.
@@ -45,37 +51,63 @@ export function referencesOfCopy(
   return references.flatMap((reference) => {
     if (reference.table === schema.name) return { ...reference, table }
     if (table === schema.name) return reference
-    warn(lostReference(table, reference, `the copy is not named ${schema.name}`))
+    warn(lostReference(table, { reference, reason: `the copy is not named ${schema.name}` }))
     return []
   })
 }
 
-/** Adds the references of one table. Its parents come from other commands, so a reference that fails only gets a warning. */
+/** Throws if a parent is missing, so that the import fails before it has copied the rows. */
+export async function requireParents(
+  call: CallNode,
+  table: string,
+  references: readonly DeclaredReference[],
+): Promise<void> {
+  const lost: LostReference[] = []
+  for (const reference of references)
+    if (!(await hasParent(call, table, reference))) lost.push({ reference, reason: NO_PARENT })
+  if (lost.length > 0) throw lostReferencesError(lost)
+}
+
+async function hasParent(call: CallNode, table: string, reference: DeclaredReference): Promise<boolean> {
+  return reference.table === table || (await hasTable(call, reference.table))
+}
+
+/** Adds the references of one table, and returns those that it could not add. */
 export async function addReferencesOfCopy(
   call: CallNode,
   table: string,
   staging: string,
   references: readonly DeclaredReference[],
-  { warn, progress }: Reporter,
-): Promise<void> {
+  { progress }: Reporter,
+): Promise<LostReference[]> {
+  const lost: LostReference[] = []
   for (const [at, reference] of references.entries()) {
     progress(`checking the reference to ${reference.table}`, at / references.length)
-    const hasParent = reference.table === table || (await hasTable(call, reference.table))
-    const reason = hasParent
+    const reason = (await hasParent(call, table, reference))
       ? await addReference(call, table, reference, new Map([[table, staging]]))
-      : 'that table does not exist'
-    if (reason !== null) warn(lostReference(table, reference, reason))
+      : NO_PARENT
+    if (reason !== null) lost.push({ reference, reason })
   }
+  return lost
 }
 
-function lostReference(
-  child: string,
-  { from, table, to, onDelete }: DeclaredReference,
-  reason: string,
-): string {
+export function lostReferencesError(lost: readonly LostReference[]): StorageError {
+  return invalidInput(
+    showText(`the copy would lose ${lost.map(describeLoss).join(', and ')}; no table was created`),
+    'Import each parent table first, with all its rows. To import this table without the reference, pass --allow-loss rule.',
+  )
+}
+
+function describeLoss({ reference: { from, table }, reason }: LostReference): string {
+  return `the reference (${from.join(', ')}) to ${table}, because ${reason}`
+}
+
+/** The warning for a reference that the copy omits. */
+export function lostReference(child: string, lost: LostReference): string {
+  const { from, table, to, onDelete } = lost.reference
   const list = (names: readonly string[]): string => `['${names.join("', '")}']`
   const rule = `{ from: ${list(from)}, table: '${table}', ${to ? `to: ${list(to)}, ` : ''}onDelete: '${onDelete}' }`
   return showText(
-    `not copied: the reference (${from.join(', ')}) to ${table}, because ${reason}; to add it, call db.tables.addReference('${child}', ${rule})`,
+    `not copied: ${describeLoss(lost)}; to add it, call db.tables.addReference('${child}', ${rule})`,
   )
 }

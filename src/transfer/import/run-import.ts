@@ -18,8 +18,10 @@ import {
   isUniqueIndex,
   propertyOf,
   shardByOf,
+  uniqueOf,
   writableFields,
 } from '../../server/export-format/definition-format.ts'
+import { UNIQUE_PROPERTY } from '../../state/tables/catalog/constraints.ts'
 import { EXPIRY_FIELD_PROPERTY, LIFE_PROPERTY } from '../../state/tables/catalog/row-life.ts'
 import { checkName } from '../../state/tables/catalog/schema-rules.ts'
 import { primaryKeyOf } from '../../state/tables/columns/schema.ts'
@@ -38,7 +40,13 @@ import {
 } from './checkpoint.ts'
 import { withoutHiddenValues } from './hidden-values.ts'
 import { markMicroseconds } from './mark-microseconds.ts'
-import { addReferencesOfCopy, referencesOfCopy } from './references.ts'
+import {
+  addReferencesOfCopy,
+  lostReference,
+  lostReferencesError,
+  referencesOfCopy,
+  requireParents,
+} from './references.ts'
 import { showSchema } from './show-schema.ts'
 import { type Batch, invalidInput, type Source, type Target, ttlLossOf } from './source.ts'
 import type { Loss } from './sql/notes.ts'
@@ -86,7 +94,7 @@ export function runImport(
     const call = await connectTarget(connect, flags, context)
     const existing = call !== null && (await hasTable(call, flags.table)) ? call : null
     const summary = await (call === null || flags.dryRun === true
-      ? dryRun(run, existing)
+      ? dryRun(run, call, existing)
       : (existing === null ? importIntoNew : importIntoExisting)({ ...run, call }))
     return `${flags.table}: ${summary}\n`
   })
@@ -122,14 +130,18 @@ async function openIfPresent(flags: OpenNodeFlags, context: CommandContext): Pro
 }
 
 /**
- * Converts every row and writes nothing. `existing` calls the node, and is null if the table does not exist.
+ * Converts every row and writes nothing. `call` is null if no node is reachable. `existing` is the same, but also null if the table does not exist.
  */
-async function dryRun(run: Omit<Run, 'call'>, existing: CallNode | null): Promise<string> {
+async function dryRun(
+  run: Omit<Run, 'call'>,
+  call: CallNode | null,
+  existing: CallNode | null,
+): Promise<string> {
   const { source, flags, reporter } = run
   if (existing !== null && source.requiresNewTable) throw tableExists()
   let target: Target
   if (existing === null) {
-    const definition = await define(run)
+    const definition = await define(run, call)
     target = {
       schema: { ...definition.schema, name: flags.table },
       exists: false,
@@ -151,9 +163,17 @@ async function dryRun(run: Omit<Run, 'call'>, existing: CallNode | null): Promis
   return `would write ${rowsText(rows)} to ${existing === null ? 'a new' : 'the existing'} table${skipped}; nothing was written`
 }
 
-/** Prints the schema of a new table, and what it does not take from the source. Throws if its rows would expire later. */
-async function define({ source, flags, reporter }: Omit<Run, 'call'>): Promise<Definition> {
-  const definition = await source.define((progress) => reporter.progress('inferring the schema', progress))
+/**
+ * Prints the schema of a new table, and what it does not take from the source. Throws if its rows would expire later, or if it
+ * would lose a reference because the parent is missing. `call` is null in a dry run that finds no node.
+ */
+async function define(
+  { source, flags, reporter }: Omit<Run, 'call'>,
+  call: CallNode | null,
+): Promise<Definition> {
+  const definition = withUniqueIndexes(
+    await source.define((progress) => reporter.progress('inferring the schema', progress)),
+  )
   const lines = showSchema(definition, flags.table).map((line) => `  ${line}`)
   reporter.warn([`the schema of ${flags.table}:`, ...lines].join('\n'))
   for (const alias of definition.aliases ?? []) reporter.warn(lostAlias(alias, flags.table))
@@ -163,7 +183,24 @@ async function define({ source, flags, reporter }: Omit<Run, 'call'>): Promise<D
       `${ttlLoss}; no table was created`,
       'Pass --allow-loss ttl to accept that rows expire later. Between Holdfast clusters, a snapshot keeps the age of each row.',
     )
-  return { ...definition, references: referencesOfCopy(definition, flags.table, reporter.warn) }
+  const references = referencesOfCopy(definition, flags.table, reporter.warn)
+  if (call !== null && !allowsLostRules(flags)) await requireParents(call, flags.table, references)
+  return { ...definition, references }
+}
+
+/** An export by a release before 0.6 lists its unique constraints in a property, and not among its indexes. */
+function withUniqueIndexes(definition: Definition): Definition {
+  const rules = propertyOf(definition, UNIQUE_PROPERTY)?.split(';') ?? []
+  if (rules.length === 0) return definition
+  return {
+    ...definition,
+    properties: (definition.properties ?? []).filter(({ key }) => key !== UNIQUE_PROPERTY),
+    indexes: [...definition.indexes, ...rules.filter((rule) => rule !== '').map(uniqueOf)],
+  }
+}
+
+function allowsLostRules({ allowLoss }: ImportFlags): boolean {
+  return allowLoss?.includes('rule') === true
 }
 
 function tableExists(): StorageError {
@@ -281,7 +318,13 @@ async function importIntoNew(run: Run): Promise<string> {
       `the source repeats a primary key in ${rowsText(replaced)}`,
       `To keep the last row with each key, run the same command with --replace. Otherwise drop ${opened.table}.`,
     )
-  await addReferencesOfCopy(call, flags.table, opened.table, references, reporter)
+  const lost = await addReferencesOfCopy(call, flags.table, opened.table, references, reporter)
+  if (lost.length > 0 && !allowsLostRules(flags)) {
+    // The references that were added would keep acting on the deletes from their parents.
+    await discard(opened)
+    throw lostReferencesError(lost)
+  }
+  for (const one of lost) reporter.warn(lostReference(flags.table, one))
   await call('rename', opened.table, flags.table)
   await complete(opened, done)
   const causes = [flags.replace === true && 'replaced by a later row with the same key', hasTtl && 'expired']
@@ -310,9 +353,9 @@ async function findStaging(run: Run): Promise<[Opened, Checkpoint] | null> {
 }
 
 async function startStaging(run: Run): Promise<[Opened, Checkpoint]> {
-  const { call, flags, reporter } = run
-  const definition = await define(run)
-  const staging = await createStaging(call, flags.table, definition, reporter)
+  const { call, flags } = run
+  const definition = await define(run, call)
+  const staging = await createStaging(call, flags.table, definition)
   const opened = await open(run, staging)
   return [
     opened,

@@ -6,8 +6,7 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { CallNode } from '../../api/operations/table.ts'
 import { showText } from '../../base/display/show-bytes.ts'
 import type { Reporter } from '../../cli-support/progress-bar.ts'
-import { type Definition, isUniqueIndex, propertyOf } from '../../server/export-format/definition-format.ts'
-import { UNIQUE_PROPERTY } from '../../state/tables/catalog/constraints.ts'
+import { type Definition, isUniqueIndex } from '../../server/export-format/definition-format.ts'
 import { isRefusal, orElse } from '../node-connection.ts'
 import type { Checkpoint } from './checkpoint.ts'
 
@@ -41,19 +40,10 @@ export async function createStaging(
     partitions = [],
     ...definition
   }: Definition,
-  { warn }: Reporter,
   tag = '',
 ): Promise<string> {
   const name = stagingPrefix(table) + tag + randomBytes(4).toString('hex').slice(tag.length)
-  // Exports by releases before 0.6 have this property instead of the constraints.
-  const unique = propertyOf(definition, UNIQUE_PROPERTY)
-  if (unique) warn(`the unique constraints on ${unique} are not restored; add them with createIndex()`)
-  const properties = (definition.properties ?? []).filter(({ key }) => key !== UNIQUE_PROPERTY)
-  await call('createFromDefinition', name, {
-    ...definition,
-    properties,
-    schema: { ...definition.schema, name: table },
-  })
+  await call('createFromDefinition', name, { ...definition, schema: { ...definition.schema, name: table } })
   await call('createFromDefinition', name, { partitions }).catch(async (error: unknown) => {
     if (isRefusal(error)) await call('drop', name)
     throw error

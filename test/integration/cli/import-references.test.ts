@@ -209,7 +209,7 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
     assert.deepEqual(file.prepare('SELECT * FROM comments').all(), [])
   },
 
-  async 'the copy of one table keeps its references, or prints the call that adds them'(node) {
+  async 'the copy of one table keeps its references, and loses one only if that is allowed'(node) {
     const { db } = node
     await createBlog(db)
     const before = await referencesOf(db)
@@ -232,9 +232,22 @@ const CASES: Record<string, (node: CliNode) => Promise<void>> = {
       { from: ['replyTo'], table: 'copy', to: ['id'], onDelete: 'setNull' },
     ])
     await dropAllTables(db)
+    const refuse = async (reason: RegExp, ...words: string[]): Promise<void> => {
+      const tables = await db.tables.list()
+      const { code, err } = await node.run(['import', comments, '--table=comments', ...words])
+      assert.equal(code, 1, err)
+      assert.match(err, reason)
+      assert.match(err, /--allow-loss rule/)
+      assert.deepEqual(await db.tables.list(), tables)
+    }
+    await refuse(/to posts, because that table does not exist/)
+    await refuse(/to posts, because that table does not exist/, '--dry-run')
+    await db.tables.create('posts', { schema: { slug: 'string' }, unique: ['slug'] })
+    await refuse(/would lose the reference \(post\) to posts, because .*has no row/)
+    await db.tables.drop('posts')
     assert.match(
-      await succeed(node, 'import', comments, '--table=comments'),
-      /to posts, because that table does not exist/,
+      await succeed(node, 'import', comments, '--table=comments', '--allow-loss=ttl,rule'),
+      /to posts, because that table does not exist; to add it/,
     )
     await db.tables.drop('comments')
     await succeed(node, 'import', posts, '--table=posts')

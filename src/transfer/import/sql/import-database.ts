@@ -309,7 +309,7 @@ async function stage(
   try {
     for (const run of runs) {
       const { tableName: table, definition, keyMax } = run.plan
-      const opened = await open(run, await createStaging(run.call, table, definition, run.reporter, tag))
+      const opened = await open(run, await createStaging(run.call, table, definition, tag))
       created.push(opened)
       const done = await write(run, opened, {
         ...startCheckpoint(run.source.version, definition.indexes),
