@@ -15,6 +15,7 @@ const PROSE = /^(as|command|has|in|is)\b/
 /** The manual names these flags of Node.js, npm, Helm, kubectl, gcloud and the example application without their program. */
 const OTHER_FLAGS = [
   '--omit',
+  '--allow-git',
   '--no-hooks',
   '--history-max',
   '--reuse-values',

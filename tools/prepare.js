@@ -38,7 +38,7 @@ function installSkippedDependencies() {
 // It links the temporary clone into the global directory, and the installation then breaks with ENOENT errors.
 if (process.env._PACOTE_NO_PREPARE_ !== undefined && process.env.npm_config_global === 'true') {
   console.error(
-    'npm cannot install Holdfast globally from a git URL; run `npm pack URL` and install the tarball.',
+    'npm cannot install Holdfast globally from a git URL; run `npm pack --allow-git=all URL` and install the tarball.',
   )
   process.exit(1)
 }

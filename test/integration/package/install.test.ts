@@ -24,7 +24,15 @@ import { checkDashboard } from '../dashboard/check-dashboard.ts'
 import { milvusAddress, succeeded } from '../milvus-client.ts'
 import { checkBundles, checkOtherRuntimes, checkWithoutAddons } from './client-hosts.ts'
 import { compile, holdfast, run, withServer, writeSource } from './consumer-project.ts'
-import { clientOnly, installed, MANIFEST, OLDEST, PINNED, scratch } from './installations.ts'
+import {
+  clientOnly,
+  installed,
+  installWithNpm12,
+  MANIFEST,
+  OLDEST,
+  PINNED,
+  scratch,
+} from './installations.ts'
 import { checkNext } from './next-application.ts'
 import { checkJest, checkVitest } from './runner-recipes.ts'
 import { checkSelfRestore } from './self-restore.ts'
@@ -90,6 +98,12 @@ describe('the installed package', { concurrency: 3 }, () => {
     await run(git, 'diff', '--recursive', '--brief', '--exclude=node_modules', 'node_modules/holdfast', cwd)
     const expected = ['LICENSE', 'NOTICE', 'deploy/systemd/holdfast.service']
     assert.deepEqual(globSync([...expected, 'dist/**/*.test.*'], { cwd }).toSorted(), expected)
+  })
+
+  it("npm 12 runs the README's install command, and the quick start works", async () => {
+    const shell = await installWithNpm12()
+    assert.match((await run(shell, 'npm', '--version')).stdout, /^12\./)
+    assert.equal((await run(shell, 'node', 'hello.mjs', 'basil')).stdout, 'basil\n')
   })
 
   it('the API suite compiles, and passes against open(), one server and three nodes', async (t) => {

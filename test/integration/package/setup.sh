@@ -16,5 +16,6 @@ runtimes=()
 for version in 1.3.14 1.5.0; do runtimes+=("bun-$version@npm:@oven/bun-linux-${arch/arm64/aarch64}@$version"); done
 for version in 2.5.7 2.9.10; do runtimes+=("deno-$version@npm:@deno/linux-$arch-glibc@$version"); done
 for version in 24.24.0 26.0.0; do runtimes+=("node-$version@npm:node-linux-$arch@$version"); done
+runtimes+=("npm-12@npm:npm@12.2.3")
 npm install --no-save --no-bin-links --ignore-scripts --no-audit --no-fund --loglevel=error "${runtimes[@]}"
 echo "$checksum" >.installed
