@@ -37,10 +37,10 @@ export type Request<Host, Result> = {
    */
   readonly kind: 'read' | 'once' | 'idempotent' | 'unsafe'
   /** `lostAttempts` counts the earlier attempts that ended with an unknown outcome, and that a host may still be executing. */
-  readonly send: (host: Host, remainingMs: number, lostAttempts: number) => Promise<Result>
-  readonly classify: (result: PromiseSettledResult<Result>) => Verdict
+  send(host: Host, remainingMs: number, lostAttempts: number): Promise<Result>
+  classify(result: PromiseSettledResult<Result>): Verdict
   /** The size of a write. A large one is not repeated while its host passes it on. */
-  readonly bytes?: number
+  readonly bytes?: number | undefined
   /** Absent: calls go to the hosts in turn. */
   readonly route?: Route | undefined
   /** Ends the call and its retries. */
@@ -48,13 +48,13 @@ export type Request<Host, Result> = {
   /** Ends the call with its reason before an attempt, unless an earlier attempt may have been executed. */
   readonly dropSignal?: AbortSignal | undefined
   /** Called for each attempt of a read that is still in progress when the call ends. */
-  readonly cancel?: (host: Host) => void
+  cancel?(host: Host): void
   /** The part of the deadline that passed before the call started. */
-  readonly waitedMs?: number
+  readonly waitedMs?: number | undefined
   /** Overrides the policy. */
   readonly deadlineMs?: number | undefined
   /** Ends the call if a host is unavailable this long after the first failure. Unlike the deadline, it ends no attempt. */
-  readonly retryMs?: number
+  readonly retryMs?: number | undefined
   /** The first attempt waits for this promise, which must not reject. The wait counts towards the deadline. */
   readonly after?: Promise<unknown> | undefined
 }
@@ -76,6 +76,7 @@ export class Call<Host extends Endpoint, Result> {
   readonly #context: FailoverContext<Host>
   readonly #request: Request<Host, Result>
   readonly #result = Promise.withResolvers<Result>()
+  readonly #deadlineMs: number
   readonly #endMs: number
   #deadline: Timer
   /** The start time of each attempt in progress. */
@@ -97,21 +98,16 @@ export class Call<Host extends Endpoint, Result> {
   constructor(context: FailoverContext<Host>, request: Request<Host, Result>) {
     this.#context = context
     this.#request = request
-    const deadlineMs = request.deadlineMs ?? context.policy.deadlineMs
-    const leftMs = Math.max(0, deadlineMs - (request.waitedMs ?? 0))
-    const expire = (): void =>
-      this.abort('deadlineExceeded', `no reply within ${deadlineMs} ms (${this.#attempts} attempts)`)
-    this.#endMs = context.clock.monotonicMs() + leftMs
-    this.#deadline = context.timers.setTimer(leftMs, () => {
-      // After a stall, timers run before the sockets are read, and the reply may already be there.
-      if (context.clock.monotonicMs() - this.#endMs < STALL_MS) expire()
-      else this.#deadline = context.clock.setTimer(STALL_MS, expire)
-    })
+    this.#deadlineMs = request.deadlineMs ?? context.policy.deadlineMs
+    const leftMs = Math.max(0, this.#deadlineMs - (request.waitedMs ?? 0))
+    const nowMs = context.clock.monotonicMs()
+    this.#endMs = nowMs + leftMs
+    this.#deadline = context.timers.setTimer(leftMs, () => this.#onDeadline(), nowMs)
     context.calls.set(this)
-    request.signal?.addEventListener('abort', this.#onAbort)
+    request.signal?.addEventListener('abort', this)
     try {
-      if (leftMs === 0 && request.waitedMs !== undefined) expire()
-      else if (request.after === undefined) this.#startRound()
+      if (leftMs === 0 && request.waitedMs !== undefined) this.#expire()
+      else if (request.after === undefined) this.#startRound(nowMs)
       else void request.after.then(() => this.#startRound())
     } catch (reason) {
       this.#finish({ status: 'rejected', reason })
@@ -136,32 +132,46 @@ export class Call<Host extends Endpoint, Result> {
     this.#finish({ status: 'rejected', reason: error })
   }
 
-  readonly #onAbort = (): void => this.abort('closed', 'the caller aborted it')
+  /** The call is the listener of its own signal. */
+  handleEvent(): void {
+    this.abort('closed', 'the caller aborted it')
+  }
+
+  #onDeadline(): void {
+    const { clock } = this.#context
+    // After a stall, timers run before the sockets are read, and the reply may already be there.
+    if (clock.monotonicMs() - this.#endMs < STALL_MS) this.#expire()
+    else this.#deadline = clock.setTimer(STALL_MS, () => this.#expire())
+  }
+
+  #expire(): void {
+    this.abort('deadlineExceeded', `no reply within ${this.#deadlineMs} ms (${this.#attempts} attempts)`)
+  }
 
   get #isInDoubt(): boolean {
     return this.#lostAttempts > 0 || this.#running.size > 0
   }
 
-  #startRound(): void {
+  #startRound(nowMs?: number): void {
     if (this.#isDone) return
-    this.#untried = this.#context.pool.order(this.#request.route).filter((host) => !this.#running.has(host))
-    this.#attempt()
+    const ordered = this.#context.pool.order(this.#request.route)
+    this.#untried = this.#running.size === 0 ? ordered : ordered.filter((host) => !this.#running.has(host))
+    this.#attempt(this.#untried[0], nowMs)
   }
 
-  #attempt(host: Host | undefined = this.#untried[0]): void {
+  #attempt(host: Host | undefined = this.#untried[0], startedMs = this.#context.clock.monotonicMs()): void {
     if (host === undefined) return
-    this.#untried = this.#untried.filter((other) => other !== host)
-    const { clock, policy, pool } = this.#context
-    const { operation, kind, send, dropSignal } = this.#request
+    if (this.#untried.includes(host)) this.#untried.splice(this.#untried.indexOf(host), 1)
+    const { policy, pool } = this.#context
+    const { operation, kind, dropSignal } = this.#request
     if (dropSignal?.aborted === true && !this.#isInDoubt) {
       this.#finish({ status: 'rejected', reason: dropSignal.reason })
       return
     }
-    const startedMs = clock.monotonicMs()
     this.#attempts += 1
     this.#running.set(host, startedMs)
     pool.countAttempt(host, operation, 1)
-    send(host, Math.max(1, Math.ceil(this.#endMs - startedMs)), this.#lostAttempts).then(
+    this.#request.send(host, Math.max(1, Math.ceil(this.#endMs - startedMs)), this.#lostAttempts).then(
       (value) => this.#settled(host, { status: 'fulfilled', value }),
       (reason: unknown) => this.#settled(host, { status: 'rejected', reason }),
     )
@@ -253,16 +263,15 @@ export class Call<Host extends Endpoint, Result> {
   #settled(host: Host, result: PromiseSettledResult<Result>): void {
     if (this.#isDone) return
     const { pool, emit } = this.#context
-    const { kind, operation, classify } = this.#request
+    const { kind, operation } = this.#request
     const startedMs = this.#running.get(host) as number
     this.#running.delete(host)
     pool.countAttempt(host, operation, -1)
-    const verdict = classify(result)
+    const verdict = this.#request.classify(result)
     const isRefused = verdict === 'rejected' || verdict === 'noMemory'
     if (verdict === 'answered' || (isRefused && (kind === 'read' || !this.#isInDoubt))) {
       this.#finish(result)
-      pool.succeeded(host, startedMs)
-      this.#account(startedMs)
+      this.#account(host, startedMs)
       return
     }
     const error: unknown = result.status === 'rejected' ? result.reason : result.value
@@ -289,11 +298,13 @@ export class Call<Host extends Endpoint, Result> {
     pool.failed(host, 'failing')
   }
 
-  /** Credits the budget for an answered call, and reports the hosts that it has overtaken. */
-  #account(winnerStartedMs: number): void {
+  /** Credits the host and the budget for an answered call, and reports the hosts that it has overtaken. */
+  #account(winner: Host, winnerStartedMs: number): void {
     const { clock, pool, repeats } = this.#context
     const { operation } = this.#request
-    const winnerMs = clock.monotonicMs() - winnerStartedMs
+    const nowMs = clock.monotonicMs()
+    const winnerMs = nowMs - winnerStartedMs
+    pool.succeeded(winner, winnerStartedMs, nowMs)
     repeats.earn(operation, winnerMs)
     for (const [host, startedMs] of this.#running)
       if (pool.overtaken(host, startedMs, winnerMs) && this.#repeats-- > 0) repeats.refund(operation)
@@ -330,7 +341,7 @@ export class Call<Host extends Endpoint, Result> {
   #finish(result: PromiseSettledResult<Result>): void {
     this.#isDone = true
     this.#context.calls.delete(this)
-    this.#request.signal?.removeEventListener('abort', this.#onAbort)
+    this.#request.signal?.removeEventListener('abort', this)
     this.#stopWaiting()
     this.#deadline.cancel()
     for (const host of this.#running.keys()) {

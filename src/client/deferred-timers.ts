@@ -20,9 +20,8 @@ export class DeferredTimers {
     this.#clock = clock
   }
 
-  setTimer(delayMs: number, run: () => void): Timer {
+  setTimer(delayMs: number, run: () => void, nowMs: number = this.#clock.monotonicMs()): Timer {
     if (delayMs <= DEFERRAL_MS) return this.#clock.setTimer(delayMs, run)
-    const nowMs = this.#clock.monotonicMs()
     // An application's test can discard the shared timer together with its fake timers, so an overdue one is replaced.
     if (this.#shared !== null && Math.abs(nowMs - this.#sharedDueMs) > 2 * DEFERRAL_MS) this.startAll()
     const entry: Deferred = { dueMs: nowMs + delayMs, run, timer: null }

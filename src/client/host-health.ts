@@ -185,12 +185,11 @@ export class HostHealth<Host extends Endpoint> {
   }
 
   /** Reports a reply. While a host answers the calls that were sent before a probe, that probe may only be queued. */
-  answered(host: Host, sentMs: number): void {
+  answered(host: Host, sentMs: number, nowMs: number = this.#clock.monotonicMs()): void {
     const record = this.#recordOf(host)
-    if (record.usualMs === null)
-      record.fastestCallMs = Math.min(record.fastestCallMs, this.#clock.monotonicMs() - sentMs)
+    if (record.usualMs === null) record.fastestCallMs = Math.min(record.fastestCallMs, nowMs - sentMs)
     if (record.pending === null || sentMs > record.pending.startedMs) return
-    record.pending.missedSinceMs = this.#clock.monotonicMs()
+    record.pending.missedSinceMs = nowMs
     record.isOverdue = false
   }
 

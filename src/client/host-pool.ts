@@ -93,7 +93,7 @@ export class HostPool<Host extends Endpoint> {
     return this.#recordOf(host).timer !== null
   }
 
-  /** The order in which one call tries the hosts. */
+  /** The order in which one call tries the hosts. The caller may change the array. */
   order(route?: Route): Host[] {
     const { hosts, policy } = this.#options
     if (hosts.length === 1) return [...hosts]
@@ -128,18 +128,19 @@ export class HostPool<Host extends Endpoint> {
 
   /** Records the start (1) or the end (-1) of an attempt. */
   countAttempt(host: Host, operation: string, change: 1 | -1): void {
-    this.#recordOf(host).attempts.set(operation, this.attemptsOn(host, operation) + change)
+    const { attempts } = this.#recordOf(host)
+    attempts.set(operation, (attempts.get(operation) ?? 0) + change)
   }
 
   attemptsOn(host: Host, operation: string): number {
     return this.#recordOf(host).attempts.get(operation) ?? 0
   }
 
-  succeeded(host: Host, startedMs: number): void {
+  succeeded(host: Host, startedMs: number, nowMs: number): void {
     const record = this.#recordOf(host)
     record.failures = 0
-    record.judgedMs = this.#options.clock.monotonicMs()
-    this.health.answered(host, startedMs)
+    record.judgedMs = nowMs
+    this.health.answered(host, startedMs, nowMs)
   }
 
   /**
