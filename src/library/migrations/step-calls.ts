@@ -3,9 +3,9 @@
  * again: it is refused before it is sent. A schema call is recorded (schema-calls.ts). Any other call passes unchanged.
  */
 import type { Operations } from '../../api/operations/table.ts'
-import type { BatchingTransport } from '../queues/add-batches.ts'
 import { INHERITED_CONTEXT, isWrite } from '../transactions/outside-calls.ts'
-import { currentStep, type RunningStep, stopStep } from './running-step.ts'
+import type { Transport } from '../transport.ts'
+import { type RunningStep, stopStep } from './running-step.ts'
 import { callRecorded, isRecorded, type Send } from './schema-calls.ts'
 
 const WRITES = {
@@ -23,26 +23,31 @@ const WRITES = {
   ],
 } as const
 
-/** Wraps the transport in place. */
-export function interceptSteps<Given extends BatchingTransport>(transport: Given): Given {
-  const inner = { ...transport } as Required<BatchingTransport>
-  const send = inner.call as Send
-  const call: Send = (operation, ...args) => {
-    const step = currentStep()
-    if (step === undefined || operation === 'wait') return send(operation, ...args)
-    const write = writeOf(operation, args)
-    if (write !== null) return refuse(step, write)
-    return step.calls.track(
-      isRecorded(operation) ? callRecorded(step, inner, operation, args) : send(operation, ...args),
+/** Makes a call of a running step through `send`. */
+export function callInStep(
+  step: RunningStep,
+  send: Send,
+  operation: keyof Operations,
+  args: unknown[],
+): Promise<unknown> {
+  if (operation === 'wait') return send(operation, ...args)
+  const transport = { call: send as Transport['call'] }
+  return (
+    refuseInStep(step, operation, args) ??
+    step.calls.track(
+      isRecorded(operation) ? callRecorded(step, transport, operation, args) : send(operation, ...args),
     )
-  }
-  const refusal = (command: unknown): Promise<never> | null => {
-    const step = currentStep()
-    return step !== undefined && isWrite('command', [command]) ? refuse(step, 'keys') : null
-  }
-  const addJob: Given['addJob'] = (command) => refusal(command) ?? inner.addJob(command)
-  const attempt: Given['attempt'] = (args, keepsWaiting) => refusal(args) ?? inner.attempt(args, keepsWaiting)
-  return Object.assign(transport, { call, addJob }, transport.attempt && { attempt })
+  )
+}
+
+/** Returns a rejection if a step is running and the call is a plain write, and otherwise null. */
+export function refuseInStep(
+  step: RunningStep | undefined,
+  operation: keyof Operations,
+  args: unknown[],
+): Promise<never> | null {
+  const write = step === undefined ? null : writeOf(operation, args)
+  return step === undefined || write === null ? null : refuse(step, write)
 }
 
 /** Returns the kind of write that a call makes, or null. */

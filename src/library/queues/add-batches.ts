@@ -16,41 +16,32 @@ export type BatchingTransport = Transport & {
   addJob(command: readonly ByteString[]): Promise<Reply>
 }
 
-export function batchAdds(transport: Transport): BatchingTransport {
-  let open: Batch | null = null
-  const flush = (): void => {
-    open?.resolve(transport.call('command', open.args))
-    open = null
+export class AddBatches {
+  readonly #transport: Pick<Transport, 'call'>
+  #open: Batch | null = null
+
+  constructor(transport: Pick<Transport, 'call'>) {
+    this.#transport = transport
   }
-  const flushed = (): Transport => {
-    flush()
-    return transport
+
+  /** Sends the open batch. Call it before any other call of the handle. */
+  readonly flush = (): void => {
+    this.#open?.resolve(this.#transport.call('command', this.#open.args))
+    this.#open = null
   }
-  return {
-    env: transport.env,
-    call: (operation, ...args) => flushed().call(operation, ...args),
-    attempt: (args, keepsWaiting) =>
-      flushed().attempt?.(args, keepsWaiting) ?? transport.call('command', args),
-    wait: (args, signal) => transport.wait(args, signal),
-    subscribe: (request, signal) => transport.subscribe(request, signal),
-    close: () => flushed().close(),
-    async addJob([name = '', key = '', ...job]) {
-      const bytes = job.reduce((sum, { length }) => sum + length, 0)
-      if (
-        open?.args[0] !== name ||
-        open.args[1] !== key ||
-        open.count === BATCH_JOBS ||
-        open.bytes + bytes > BATCH_BYTES
-      )
-        flush()
-      if (open === null) process.nextTick(flush)
-      else open.args.push('job')
-      open ??= { ...Promise.withResolvers<Reply>(), args: [name, key], count: 0, bytes: 0 }
-      const [batch, position] = [open, open.count++]
-      batch.args.push(...job)
-      batch.bytes += bytes
-      const reply = await batch.promise
-      return batch.count === 1 || isError(reply) ? reply : ((reply as Reply[])[position] as Reply)
-    },
+
+  async add([name = '', key = '', ...job]: readonly ByteString[]): Promise<Reply> {
+    const bytes = job.reduce((sum, { length }) => sum + length, 0)
+    const open = this.#open
+    const fits = open !== null && open.count < BATCH_JOBS && open.bytes + bytes <= BATCH_BYTES
+    if (!fits || open.args[0] !== name || open.args[1] !== key) this.flush()
+    if (this.#open === null) process.nextTick(this.flush)
+    else this.#open.args.push('job')
+    this.#open ??= { ...Promise.withResolvers<Reply>(), args: [name, key], count: 0, bytes: 0 }
+    const [batch, position] = [this.#open, this.#open.count++]
+    batch.args.push(...job)
+    batch.bytes += bytes
+    const reply = await batch.promise
+    return batch.count === 1 || isError(reply) ? reply : ((reply as Reply[])[position] as Reply)
   }
 }
