@@ -63,6 +63,7 @@ function keyNamesOf(
 /** Equal for a number and the bigint of the same value, and for a Date and the string that it is stored as. */
 function textOf(value: unknown): string {
   if (typeof value === 'string') return `"${value}`
+  if (Number.isSafeInteger(value)) return String(value)
   if (isDate(value)) return `"${value.toJSON()}`
   return typeof value === 'bigint' || Number.isInteger(value) ? String(BigInt(value as number)) : ''
 }
