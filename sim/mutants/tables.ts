@@ -175,9 +175,9 @@ const BUGS: readonly Mutant[] = [
     source: 'Holdfast: a node resolves a name with a stale catalog after another collection has taken it',
     edits: [
       edit(
-        'src/server/tables/commits/write-once.ts',
-        'const catalog = await call.catalog.read()',
-        'const catalog = call.catalog.known.collections.some(({ name }) => name === target.name) ? call.catalog.known : await call.catalog.read()',
+        'src/server/tables/commits/commit-frame.ts',
+        'await call.catalog.read()',
+        'call.catalog.known.collections.some(({ name }) => name === loneWriteOf(members)?.name) ? call.catalog.known : await call.catalog.read()',
       ),
     ],
   },

@@ -25,6 +25,29 @@ export function hasCommitResult([method]: Positions): boolean {
   return method === 'Insert' || method === 'Update'
 }
 
+/** The methods whose privileges a statement can need. */
+export const STATEMENT_METHODS: readonly string[] = ['Query', 'Insert', 'Upsert', 'UpdateRows', 'Delete']
+
+export function methodOf(kind: string): string {
+  return kind === 'Update' ? 'UpdateRows' : kind
+}
+
+/** Whether the result of a write reveals stored rows, so that it also needs the privilege of `Query`. */
+export function revealsRows(
+  kind: string,
+  { returning, by, strictFields }: { readonly [Name in 'returning' | 'by' | 'strictFields']?: unknown },
+  isInTransaction: boolean,
+): boolean {
+  return kind === 'Delete'
+    ? returning !== undefined || isInTransaction
+    : by !== undefined || (strictFields !== undefined && isInTransaction)
+}
+
+/** The privileges of a statement as one number, for the header of its member. */
+export function accessOf(method: string, reveals = false): number {
+  return 2 * STATEMENT_METHODS.indexOf(method) + Number(reveals)
+}
+
 export const FRAME_MEMBERS_MAX = 128
 
 /** Whether the call is a frame of atomic commits, which takes its place among the handle's key calls. */

@@ -1,61 +1,36 @@
 /**
  * The library's one operation for row writes (docs/internals/design/tables/commit-queue.md). A handle sends the single writes,
  * atomic commits and transactions that end together as the members of one frame. This module checks and converts each member.
+ * If all members have a header, it leaves their statements encoded.
  */
 
-import type { ByteString } from '../../base/bytes.ts'
-import { isCount } from '../../base/json/json-shape.ts'
+import { isCount, isString } from '../../base/json/json-shape.ts'
 import { internalCommand, type ReservedPosition } from '../../redis/data-request.ts'
-import { authorized } from '../../server/tables/call/authorize.ts'
-import type { Action, OfTable } from '../../server/tables/call/call.ts'
-import { authorizeRelated, relatedTables } from '../../server/tables/call/related-tables.ts'
-import type { CommitRequest, MemberRequest, Placement } from '../../server/tables/commits/commit-request.ts'
+import {
+  type CommitRequest,
+  loneWriteOf,
+  type MemberRequest,
+  type Placement,
+} from '../../server/tables/commits/commit-request.ts'
 import type { FrameResult, MemberResult } from '../../server/tables/commits/member-results.ts'
-import { writeOnce } from '../../server/tables/commits/write-once.ts'
+import type { RowRequest } from '../../server/tables/commits/resolve-statements.ts'
 import { leaseFor } from '../../server/tables/queue/holds.ts'
 import type { AtomicCommand } from '../../state/keys/command.ts'
 import type { Reply } from '../../state/keys/reply.ts'
+import type { MemberHeader } from '../../state/tables/executor/encoded-member.ts'
 import type { Priority } from '../../state/tables/executor/execute-round.ts'
 import { checkOptions, invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
+import { bytesOf, decodeMember, type SentMember } from '../encoded-members.ts'
 import type { ErrorFields } from '../holdfast-error.ts'
-import { FRAME_MEMBERS_MAX, hasCommitResult } from '../write-arguments.ts'
+import { FRAME_MEMBERS_MAX, STATEMENT_METHODS } from '../write-arguments.ts'
 import type { OperationContext } from './context.ts'
 import { fieldsOf } from './error-fields.ts'
-import { type Check, type KeysRefused, parseKeyChanges, requestOfCommand } from './key-changes.ts'
+import { type KeysRefused, parseKeyChanges, requestOfCommand } from './key-changes.ts'
 import type { ServiceClient } from './service-client.ts'
-import { checkStatements, requestsOf, type Statements } from './transaction-statements.ts'
+import { requestsOfMember } from './transaction-statements.ts'
 import { sizeOf } from './value-size.ts'
-import { type ChangeResult, emptyResultOf, type RowChange, requestOf } from './write-operations.ts'
 
-type Commands = readonly (readonly ByteString[])[]
-
-/** `results` has the keys of each insert and the count of each update of an atomic commit. */
-export type CommitResult =
-  | { readonly kind: 'committed'; readonly replies: readonly Reply[]; readonly results?: readonly unknown[] }
-  | Exclude<MemberResult, { readonly kind: 'committed' | 'failed' | 'again' }>
-
-/** The calls that a handle turns into members. No node has them as operations. */
-export type MemberCalls = {
-  /** A single write. */
-  change(change: RowChange): Promise<ChangeResult>
-  /** An atomic commit. It takes its place among the handle's key calls. */
-  commit(checks: readonly Check[], commands: Commands, changes: readonly RowChange[]): Promise<CommitResult>
-  /** Commits a transaction if every result that its callback has seen still holds. `tenant` is the value of its shard key. */
-  transact(
-    checks: readonly Check[],
-    commands: Commands,
-    statements: Statements,
-    options: {
-      readonly isAborted?: boolean
-      readonly priority?: Priority
-      readonly tenant?: string | undefined
-    },
-  ): Promise<CommitResult>
-}
-
-export type Member = {
-  [Name in keyof MemberCalls]: readonly [Name, ...Parameters<MemberCalls[Name]>]
-}[keyof MemberCalls]
+export type { CommitResult, Member, MemberCalls } from './members.ts'
 
 /** `again`: the member has had no effect, and must be sent alone. A member that is sent alone is always `done`, or the call rejects. */
 export type MemberAnswer =
@@ -64,60 +39,52 @@ export type MemberAnswer =
 export type CommitOperations = {
   /** Either all members are atomic commits, or none is. `assumed` is the placement by which the handle has divided its commits. */
   rowCommits(
-    members: readonly Member[],
+    members: readonly SentMember[],
     assumed?: Placement,
   ): Promise<{ readonly answers: readonly MemberAnswer[]; readonly placement?: Placement }>
 }
 
-/** The maximum number of row changes per commit. Each may read its table. */
-const ROW_CHANGES_MAX = 1_024
+const KINDS = { change: 'write', commit: 'commit', transact: 'transaction' } as const
+const NO_KEYS = { checks: [], commands: [] }
+/** Almost every encoded value takes at least this many bytes. */
+const VALUE_BYTES_MIN = 5
 
 export function commitOperations(context: OperationContext): CommitOperations {
   return {
-    async rowCommits(members, assumed) {
-      checkMembers(members)
+    async rowCommits(sent, assumed) {
+      checkMembers(sent)
       const caller = context.tables
-      const [first] = members as [Member]
-      if (members.length === 1 && first[0] === 'change')
-        return { answers: [['done', await writeAlone(caller, first[1])]] }
-      const requests: MemberRequest[] = []
-      for (const member of members) {
-        const request = requestOfMember(context, caller, member)
-        if ('rows' in request) requests.push(request)
-        else if (members.length === 1) return { answers: [['done', request]] }
+      const decode = (): RowRequest[][] => decodeRows(caller, sent)
+      const hasHeaders = sent.every(hasHeader)
+      const rows = hasHeaders ? sent.map((member) => rowsOfHeader(caller, member)) : decode()
+      const members: MemberRequest[] = []
+      for (const member of sent) {
+        const request = requestOfMember(context, member, rows[members.length] as RowRequest[], hasHeaders)
+        if ('rows' in request) members.push(request)
+        else if (sent.length === 1) return { answers: [['done', request]] }
         else throw invalidArgument('a member of the frame has an invalid or denied command')
       }
+      const alone = hasHeaders ? undefined : loneWriteOf(members)
+      if (alone !== undefined && alone.planner === undefined)
+        return caller.describe(alone.name).then(() => ({ answers: [['done', []]] }))
+      const request = {
+        members,
+        tag: context.requestId,
+        assumed,
+        decode: hasHeaders ? decode : undefined,
+        encodedValues: sent.reduce((sum, one) => sum + (bytesOf(one)?.length ?? 0), 0) / VALUE_BYTES_MIN,
+      }
       // Nothing before this line may await, or a later command would overtake a commit of keys.
-      const { results, placement } = await commit(
-        context,
-        caller,
-        { members: requests, tag: context.requestId, assumed },
-        () => sizeOf(members),
-      )
-      const answers = results.map((result, at) => answerOf(members[at] as Member, result))
+      const { results, placement } = await commit(context, caller, request, () => sizeOf(sent))
+      const answers = results.map((result, at) => answerOf(sent[at] as SentMember, result))
       return placement === undefined ? { answers } : { answers, placement }
     },
   }
 }
 
-/** Runs a single write that has a frame to itself. Only such a write may span Raft groups. */
-function writeAlone(caller: ServiceClient, change: RowChange): Promise<unknown> {
-  const request = requestOf(caller, change, { kind: 'single' })
-  const { method, name, planner, revealsRows, related } = request
-  if (planner === undefined) return caller.describe(name).then(() => [])
-  const write: Action<OfTable, unknown> = async (call, target) => {
-    if (related !== undefined) await authorizeRelated(call, related)
-    const written = await writeOnce(call, target, (_, table) =>
-      planner(call, table, related && relatedTables(call, related)),
-    )
-    return request.output?.(written.table, written)
-  }
-  return caller.run(method, name, revealsRows ? authorized('Query', write) : write, change)
-}
-
-function checkMembers(members: readonly Member[]): void {
+function checkMembers(members: readonly SentMember[]): void {
   const isOrdered = members?.[0]?.[0] === 'commit'
-  const isMember = (one: Member): boolean =>
+  const isMember = (one: SentMember): boolean =>
     Array.isArray(one) && (isOrdered ? one[0] === 'commit' : one[0] === 'change' || one[0] === 'transact')
   if (
     !Array.isArray(members as unknown) ||
@@ -128,57 +95,74 @@ function checkMembers(members: readonly Member[]): void {
     throw invalidArgument(
       `a frame has 1 to ${FRAME_MEMBERS_MAX} atomic commits, or as many single writes and transactions`,
     )
-  const statements = members.reduce((sum, one) => sum + (one[0] === 'change' ? 1 : (one[3]?.length ?? 0)), 0)
-  if (members.length > 1 && statements > STATEMENTS_MAX)
-    throw invalidArgument(`a frame has at most ${STATEMENTS_MAX} statements`)
+}
+
+/** A member without statements needs no header. */
+function hasHeader(member: SentMember): boolean {
+  if (bytesOf(member) === null)
+    return member[0] !== 'change' && Array.isArray(member[3]) && member[3].length === 0
+  return Array.isArray(member.at(-1)) && (member[0] !== 'transact' || member[4]?.priority === undefined)
+}
+
+/** Returns a request without a planner for each entry of the member's header. */
+function rowsOfHeader(caller: ServiceClient, member: SentMember): RowRequest[] {
+  const rows: RowRequest[] = []
+  if (bytesOf(member) === null) return rows
+  const header = member.at(-1) as MemberHeader
+  const entriesMax = member[0] === 'change' ? 1 : STATEMENTS_MAX
+  for (let at = 0; at === 0 || at < header.length; at += 2) {
+    const access = header[at + 1]
+    const method = isCount(access) ? STATEMENT_METHODS[Math.floor(access / 2)] : undefined
+    if (method === undefined || rows.length === entriesMax)
+      throw invalidArgument('the header of a member is malformed')
+    const { database, name } = caller.targetOf(method, header[at])
+    rows.push({ database, name, method, revealsRows: (access as number) % 2 === 1 })
+  }
+  return rows
+}
+
+function decodeRows(caller: ServiceClient, sent: readonly SentMember[]): RowRequest[][] {
+  const isAlone = sent.length === 1
+  let count = 0
+  return sent.map(decodeMember).map((member) => {
+    const isStarving = member[0] === 'transact' && member[4]?.priority !== undefined
+    const statements = member[member[0] === 'change' ? 1 : 3]
+    const rows = requestsOfMember(caller, KINDS[member[0]], statements, { isAlone, isStarving })
+    if ((count += rows.length) > STATEMENTS_MAX)
+      throw invalidArgument(`a frame has at most ${STATEMENTS_MAX} statements`)
+    return rows
+  })
 }
 
 function requestOfMember(
   context: OperationContext,
-  caller: ServiceClient,
-  given: Member,
+  given: SentMember,
+  rows: readonly RowRequest[],
+  staysEncoded: boolean,
 ): MemberRequest | KeysRefused {
-  if (given[0] === 'change')
-    return {
-      kind: 'write',
-      rows: [requestOf(caller, given[1], { kind: 'framed' })],
-      checks: [],
-      commands: [],
-    }
-  if (given[0] === 'commit') {
-    const [, checks, commands, changes] = given
-    if (!Array.isArray(changes as unknown)) throw invalidArgument('a commit takes an array of row changes')
-    if (changes.length > ROW_CHANGES_MAX)
-      throw invalidArgument(
-        `an atomic commit has at most ${ROW_CHANGES_MAX} row changes; pass many rows to one change`,
-      )
-    const keys = parseKeyChanges(context, checks, commands)
-    if ('kind' in keys) return keys
-    return {
-      kind: 'commit',
-      rows: changes.map((change) => requestOf(caller, change, { kind: 'commit' })),
-      ...keys,
-    }
-  }
-  const [, checks, commands, statements, options] = given
-  checkStatements(statements)
-  checkOptions('a transaction', options, ['isAborted', 'priority', 'tenant'])
-  const { priority } = options
+  const options = given[0] === 'transact' ? given[4] : {}
+  if (given[0] === 'transact') checkOptions('a transaction', options, ['isAborted', 'priority', 'tenant'])
+  const { priority, tenant } = options
   if (
     priority !== undefined &&
     !(isCount(priority?.owner) && isCount(priority.attemptMs) && isCount(priority.ticket))
   )
     throw invalidArgument('the priority of a transaction has an owner and a duration')
   const isAborted = Boolean(options.isAborted)
-  const keys = parseKeyChanges(context, checks, isAborted ? [] : commands)
+  const keys = given[0] === 'change' ? NO_KEYS : parseKeyChanges(context, given[1], isAborted ? [] : given[2])
   if ('kind' in keys) return keys
-  const own = priority && { owner: priority.owner, ticket: priority.ticket, attemptMs: priority.attemptMs }
+  const bytes = staysEncoded ? bytesOf(given) : null
   return {
-    kind: 'transaction',
-    rows: requestsOf(caller, statements, own !== undefined),
+    kind: KINDS[given[0]],
+    rows,
+    checks: keys.checks,
+    commands: keys.commands,
     isAborted,
-    priority: own,
-    ...keys,
+    priority: priority && { owner: priority.owner, ticket: priority.ticket, attemptMs: priority.attemptMs },
+    encoded:
+      bytes === null
+        ? undefined
+        : { bytes, header: given.at(-1) as MemberHeader, tenant: isString(tenant) ? tenant : undefined },
   }
 }
 
@@ -238,18 +222,13 @@ async function reserveKeys(
   }
 }
 
-function answerOf(member: Member, result: MemberResult): MemberAnswer {
+function answerOf([kind]: SentMember, result: MemberResult): MemberAnswer {
   if (result.kind === 'again') return ['again']
   if (result.kind === 'failed') return ['failed', fieldsOf(result.error)]
   if (result.kind !== 'committed') return ['done', result]
   const { outputs, replies } = result
-  if (member[0] === 'change') return ['done', outputs[0] ?? emptyResultOf(member[1])]
-  const results =
-    member[0] === 'commit'
-      ? member[3].flatMap((change, at) =>
-          hasCommitResult(change) ? [outputs[at] ?? emptyResultOf(change)] : [],
-        )
-      : []
+  if (kind === 'change') return ['done', outputs[0]]
+  const results = outputs.filter((output) => output !== undefined)
   return [
     'done',
     results.length === 0 ? { kind: 'committed', replies } : { kind: 'committed', replies, results },

@@ -11,9 +11,8 @@ import type { Draft } from '../../state/tables/executor/draft.ts'
 import { runStatement } from '../../state/tables/executor/execute.ts'
 import type { RowOperation } from '../../state/tables/executor/program.ts'
 import type { ReferenceKeeper } from '../../state/tables/executor/reference-keeper.ts'
-import { invalidArgument } from '../arguments.ts'
 import { type Statement, statementRequest } from './transaction-statements.ts'
-import { emptyResultOf, type Namer, type RowChange, type Use } from './write-operations.ts'
+import { BY_NAME, type Use } from './write-operations.ts'
 
 /** The tables and shards that the gateway has authorized. Each method throws if a statement reaches beyond them. */
 export type StatementScope = PlanContext & {
@@ -27,20 +26,13 @@ export type StatementScope = PlanContext & {
   generateKeys(table: Table, count: number): number
 }
 
-/** The scope resolves the names, so they need no database. */
-export const BY_NAME: Namer = {
-  targetOf(_, name) {
-    if (typeof name !== 'string') throw invalidArgument('a table name must be a string')
-    return { database: '', name }
-  },
-}
 const IN_TRANSACTION: Use = { kind: 'transaction' }
 
 /** Runs one statement on the scope's drafts, and returns the result that a preview would. */
 export function* executeStatement(scope: StatementScope, statement: Statement): Task<unknown> {
   const request = statementRequest(BY_NAME, statement, {}, IN_TRANSACTION)
   const table = scope.tableOf(request)
-  if (request.planner === undefined) return emptyResultOf(statement as RowChange)
+  if (request.planner === undefined) return request.emptyOutput
   const related = request.related?.map(({ name }) => scope.tableOf({ name, method: 'Query' }))
   const plan = request.planner(scope, table, related)
   if (related !== undefined)

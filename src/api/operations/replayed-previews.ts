@@ -36,7 +36,7 @@ export function replayOperations(caller: ServiceClient): ReplayOperations {
       const requests = [...requestsOf(caller, joinDeletes(earlier)), last]
       const run: Action<OfTable, Preview> = async (call) => {
         for (;;) {
-          const resolved = await resolveStatements(call, requests, null)
+          const resolved = await resolveStatements(call, await call.catalog.read(), requests, null)
           const reply = resolved && (await attemptAfter(call, resolved.statements, statement))
           if (reply === null) continue
           if (drawn.seed !== undefined) reply.observed.seed = drawn.seed

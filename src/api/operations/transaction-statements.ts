@@ -1,6 +1,7 @@
 /** The statements of a transaction as a client sends them, for a preview and again for the commit. */
 
 import { isCount } from '../../base/json/json-shape.ts'
+import type { MemberRequest } from '../../server/tables/commits/commit-request.ts'
 import type { RowRequest } from '../../server/tables/commits/resolve-statements.ts'
 import type { PlanContext } from '../../server/tables/statements/row-plan.ts'
 import { invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
@@ -22,6 +23,9 @@ export type Statements = readonly (readonly [Statement, Observed | 'staged'])[]
 
 /** The random choices of a preview, which its commit repeats. */
 export type Drawn = { firstKey?: number; seed?: number }
+
+/** The maximum number of row changes per commit. Each may read its table. */
+const ROW_CHANGES_MAX = 1_024
 
 /** A query stores the seed of its sample in `drawn`, unless that has one. */
 export function statementRequest(caller: Namer, statement: Statement, drawn: Drawn, use: Use): RowRequest {
@@ -61,6 +65,27 @@ function relatedReadOf(
       (plan = planRelated(call, [table, ...others], read, () => drawSeed(call))),
     output: (_, summary) => plan.resultOf(summary),
   }
+}
+
+/** Checks and converts the statements of a member. A single write has one `RowChange` instead of a list. */
+export function requestsOfMember(
+  caller: Namer,
+  kind: MemberRequest['kind'],
+  statements: unknown,
+  { isAlone = false, isStarving = false }: { readonly isAlone?: boolean; readonly isStarving?: boolean } = {},
+): RowRequest[] {
+  if (kind === 'write')
+    return [requestOf(caller, statements as RowChange, { kind: isAlone ? 'single' : 'framed' })]
+  if (kind === 'transaction') {
+    checkStatements(statements as Statements)
+    return requestsOf(caller, statements as Statements, isStarving)
+  }
+  if (!Array.isArray(statements)) throw invalidArgument('a commit takes an array of row changes')
+  if (statements.length > ROW_CHANGES_MAX)
+    throw invalidArgument(
+      `an atomic commit has at most ${ROW_CHANGES_MAX} row changes; pass many rows to one change`,
+    )
+  return statements.map((change: RowChange) => requestOf(caller, change, { kind: 'commit' }))
 }
 
 export function checkStatements(statements: Statements): void {

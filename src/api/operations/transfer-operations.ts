@@ -242,7 +242,7 @@ async function writeColumns(
     await holdValues(call.lease, rows.count * rows.columns.length)
     let written: Table | undefined
     try {
-      await writeOnce(call, target, planner, (table) => (written = table))
+      await writeOnce(call, target, planner, (table) => void (written = table))
       return null
     } catch (error) {
       if (!(error instanceof Rejection && error.kind === 'uniqueViolation')) throw error

@@ -9,6 +9,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { encodeMember, MEMBER_BYTES_MAX, type SentMember } from '../../api/encoded-members.ts'
 import type { CommitResult, Member } from '../../api/operations/commit-operations.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
@@ -21,7 +22,6 @@ import { type Footprint, footprintOfCall, footprintOfCommit } from './footprint.
 import {
   FRAME_BYTES_MAX,
   FrameSender,
-  MEMBER_BYTES_MAX,
   MEMBER_STATEMENTS_MAX,
   sendAlone,
   settle,
@@ -43,7 +43,7 @@ type Held = Waiting & {
   readonly isCommit: boolean
   readonly bytes: number
   /** Set while the call may join a frame. */
-  member: Commit | null
+  member: Extract<SentMember, { 0: 'commit' }> | null
   /** Set for a key call that can be a member. */
   readonly resultOf: KeyMember['resultOf'] | undefined
 }
@@ -99,8 +99,9 @@ export class OrderedCalls {
     const changes = member[3]
     const canJoin =
       signal === undefined && changes.length <= MEMBER_STATEMENTS_MAX && !this.#sender.backoff.skips()
-    const call = (): Promise<unknown> => sendAlone(this.#transport, member, signal)
-    const result = this.#hold(changes.length === 0 ? 'keys' : 'frame', call, canJoin ? member : null, member)
+    const sent = encodeMember(member) as Held['member']
+    const call = (): Promise<unknown> => sendAlone(this.#transport, sent ?? member, signal)
+    const result = this.#hold(changes.length === 0 ? 'keys' : 'frame', call, canJoin ? sent : null, member)
     if (!canJoin) this.#advance()
     else if (!this.#isScheduled) {
       // Wait one microtask for further commits. This uses a promise, because fake timers replace `nextTick` and `queueMicrotask`.
@@ -225,7 +226,7 @@ export class OrderedCalls {
   }
 
   /** A check sees the state before its log entry, so it would miss the write of an earlier member. */
-  #checksEarlierWrite([, checks]: Commit, end: number): boolean {
+  #checksEarlierWrite([, checks]: NonNullable<Held['member']>, end: number): boolean {
     for (let at = 0; checks.length > 0 && at < end; at++)
       for (const words of this.#held.at(at)?.member?.[2] ?? [])
         if (checks.some(([key]) => words.includes(key))) return true
@@ -257,9 +258,10 @@ export class OrderedCalls {
   async #sendFrames(all: readonly Held[]): Promise<void> {
     const returned = new Set<Held>()
     const send = async (part: readonly Held[]): Promise<void> => {
-      const members = part.map(commitOf)
+      const members = part.map(({ member }) => member as SentMember)
+      const placement = this.#sender.routes.placementOf(namesIn(part.map(commitOf)))
       try {
-        const answers = await this.#sender.send(members, this.#sender.routes.placementOf(namesIn(members)))
+        const answers = await this.#sender.send(members, placement)
         for (const [at, held] of part.entries()) {
           const resolve = (result: unknown): void =>
             held.resolve(held.resultOf ? resultOfKeyCall(result as CommitResult, held.resultOf) : result)
@@ -302,8 +304,9 @@ function footprintOf({ request, isCommit }: Held): Footprint | null {
   return request && (isCommit ? footprintOfCommit(request as Commit) : footprintOfCall(request))
 }
 
-function commitOf({ member }: Held): Commit {
-  return member as Commit
+/** Returns a member of a frame with its row changes as plain values. A key call has none. */
+function commitOf({ request, isCommit, member }: Held): Commit {
+  return (isCommit ? request : member) as Commit
 }
 
 function namesIn(members: readonly Commit[]): string[] {

@@ -1,4 +1,4 @@
-/** A read in a transaction. The views' thread imports this module, so it must not import the code of writes. */
+/** A read in a transaction. */
 import { invalidArgument } from '../../arguments.ts'
 import type { MayPack } from '../../packed-rows.ts'
 import { checkReadOptions, type ReadArguments } from './row-reads.ts'

@@ -144,7 +144,7 @@ async function writeRows(
         'parameterInvalid',
         `collection ${collection.name} is a sharded table, whose ${COMPOSITE_KEY_NAME} cannot be chosen; write its rows with the Holdfast library`,
       )
-    if (seen === '0' || seen === schemaTimestamp(collection)) return collection
+    if (seen === '0' || seen === schemaTimestamp(collection)) return
     throw new RequestError(
       'schemaMismatch',
       `collection schema mismatch[collection=${collection.name}]: it was changed since it was described; describe it again`,

@@ -7,10 +7,11 @@
  * for its end and plans the write again. The wait is bounded, because a replacement is aborted when its lease expires.
  */
 
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { sleep } from '../../../env/clock.ts'
 import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
 import { type Table, type Tables, tableNamed, tableWithId } from '../../../state/tables/catalog/tables.ts'
-import type { Call } from '../call/call.ts'
+import { type Call, newestVersion } from '../call/call.ts'
 
 const POLL_MS = 20
 
@@ -32,6 +33,29 @@ export async function awaitReplacement(call: Call, planned: readonly Table[]): P
     const states = planned.map((table) => replacementOf(catalog, table))
     if (!states.includes('running')) return states.includes('ended')
   }
+}
+
+export function isFrozen(error: unknown): boolean {
+  return error instanceof StorageError && error.name === 'collectionRebuilding'
+}
+
+/**
+ * Returns the error to report for a failed write, which is usually `error`. If a restore replaced the table after only
+ * some shards had applied the write, no retry can complete it, and the returned error says so.
+ */
+export async function explainPartialWrite(call: Call, table: Table, error: unknown): Promise<unknown> {
+  if (!(error instanceof StorageError && error.name === 'partlyWritten' && isFrozen(error.cause)))
+    return error
+  // A failure of the wait must not take the place of `error`, which says that rows were written.
+  const isReplaced = await awaitReplacement(call, [table])
+    .then((hasEnded) => hasEnded && newestVersion(call, table).temporary !== undefined)
+    .catch(() => false)
+  if (!isReplaced) return error
+  return storageError('partlyWritten', {
+    message: `table ${table.name} was replaced during the write: its previous rows have a part of it, and the restored rows have none`,
+    hint: 'Repeat the write as a new request.',
+    cause: new TableReplaced(),
+  })
 }
 
 /** Returns the state of any replacement of `planned`, which is the table as it was when the write was planned. */

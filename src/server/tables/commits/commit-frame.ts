@@ -1,10 +1,11 @@
 /**
- * The gateway's part of a frame of the library. It authorizes and plans the statements of all members against one version of
- * the catalog, hands them to the commit queue of their Raft group, and builds each member's result from its outcome
+ * The gateway's part of every row write. It authorizes and routes the statements of all members against one version of the
+ * catalog, hands them to the commit queue of their Raft group, and builds each member's result from its outcome
  * (docs/internals/design/tables/commit-queue.md).
  *
  * Failure model: rejects with a `StorageError`, a `RequestError` or `PermissionDenied`. Nothing was written unless the error is
- * `outcomeUnknown`. The handle then sends the members separately, so that only the one at fault receives the error.
+ * `outcomeUnknown`, or `partlyWritten` for a single write that is alone. Otherwise the handle sends the members separately, so
+ * that only the one at fault receives the error.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -14,6 +15,7 @@ import { isJobCommand } from '../../../state/keys/outbox/outbox-command.ts'
 import { slotOf } from '../../../state/keys/slot.ts'
 import { slotsOfCommand } from '../../../state/keys/slots/command-slots.ts'
 import { isLinked } from '../../../state/tables/catalog/references.ts'
+import type { Tables } from '../../../state/tables/catalog/tables.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { parseGuardedOutcome } from '../../../state/tables/shard/guarded-write.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
@@ -35,28 +37,39 @@ import { receiptOf, recordReceipt } from '../frames/shard-steps.ts'
 import { checkJobs } from '../queue/commit-jobs.ts'
 import { keysOfCommand, requireWithinLimit } from '../queue/round-command.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
+import { receiptIn } from '../statements/replanning.ts'
 import { givenBytesOf, ShardAttempts } from '../statements/run-statements.ts'
 import type { ShardAttempt } from '../store/shard-attempt.ts'
 import { awaitReplacement } from './await-replacement.ts'
-import { type CommitRequest, placementOf, requireOneTenant, validateCommit } from './commit-request.ts'
+import {
+  type CommitRequest,
+  loneWriteOf,
+  type MemberRequest,
+  placementOf,
+  requireOneTenant,
+  validateCommit,
+} from './commit-request.ts'
 import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from './deferred-commands.ts'
+import type { ReceiptIn } from './former-targets.ts'
 import { type EndedFrame, type FrameResult, type RecordWrite, resultsOf } from './member-results.ts'
 import { observeCommit } from './observe-commit.ts'
 import { planAgain } from './plan-again.ts'
-import { planMember } from './plan-member.ts'
-import { type PlannedStatement, resolveStatements } from './resolve-statements.ts'
+import { planMember, type Routed, routeByHeaders, unplannedMember } from './plan-members.ts'
+import { type PlannedStatement, resolveStatements, statementOf } from './resolve-statements.ts'
+import { writeByGroup } from './split-write.ts'
 
 type Ended = EndedFrame['reply']
 
 export async function commitFrame(
   call: Call,
   request: CommitRequest,
-  recordWrite: RecordWrite,
+  recordWrite?: RecordWrite,
 ): Promise<FrameResult> {
   validateCommit(request)
   const committer = new Committer(call, request)
   const ended = await planAgain(call, (sending) => committer.attempt(sending)).finally(() => committer.end())
-  const results = await resultsOf(call, request, ended, recordWrite)
+  if ('output' in ended) return { results: [{ kind: 'committed', outputs: [ended.output], replies: [] }] }
+  const results = await resultsOf(call, committer.request, ended, recordWrite)
   if (request.members.length > 1 || request.assumed !== undefined)
     return results === null
       ? {
@@ -72,8 +85,9 @@ export async function commitFrame(
 
 /** The attempts of one request. */
 class Committer {
+  /** Its members are decoded once the gateway has to plan them. */
+  request: CommitRequest
   readonly #call: Call
-  readonly #request: CommitRequest
   readonly #kind: Frame['kind']
   /** The commands of all members, in their order. */
   readonly #commands: readonly KeyCommand[]
@@ -82,14 +96,15 @@ class Committer {
   readonly #usesSession: boolean
   #tag: DedupTag | null
   #receipt: string | null = null
+  #isFirstAttempt = true
   #isObserved = false
   #hadStaleLease = false
 
   constructor(call: Call, request: CommitRequest) {
     const { members, tag } = request
     this.#call = call
-    this.#request = request
-    this.#kind = members[0]?.kind === 'commit' ? 'ordered' : 'unordered'
+    this.request = request
+    this.#kind = loneWriteOf(members) ? 'write' : members[0]?.kind === 'commit' ? 'ordered' : 'unordered'
     this.#commands = members.flatMap(({ commands }, member) =>
       commands.map(({ args, database = 0 }) => ({ args, database, member })),
     )
@@ -108,63 +123,96 @@ class Committer {
    * or an earlier one finds its table sharded.
    */
   #takeReceipt(): void {
-    const hasChecks = this.#request.members.some(({ checks }) => checks.length > 0)
+    const hasChecks = this.request.members.some(({ checks }) => checks.length > 0)
     const commands = this.#commands
     const isNeeded = !hasChecks && (commands.length === 0 ? this.#writes : commands.some(isJobCommand))
     if (isNeeded) this.#receipt ??= changeReceipt(this.#call)
   }
 
   end(): void {
-    if (this.#tag !== null && this.#request.tag === null) this.#call.queues.session.release(this.#tag)
+    if (this.#tag !== null && this.request.tag === null) this.#call.queues.session.release(this.#tag)
   }
 
-  /** Every attempt resolves the tables and checks the grants again. Returns null if it must be planned again. */
-  async attempt(sending: Sending): Promise<EndedFrame | null> {
-    const [call, request] = [this.#call, this.#request]
-    const resolved = await resolveStatements(
-      call,
-      request.members.flatMap(({ rows }) => rows),
-      this.#receipt,
-    )
+  /** Every attempt resolves the tables and checks the grants again. Returns null if another attempt must follow. */
+  async attempt(sending: Sending): Promise<EndedFrame | { readonly output: unknown } | null> {
+    const [call, { members, decode }] = [this.#call, this.request]
+    const catalog = members.some(({ rows }) => rows.length > 0)
+      ? await call.catalog.read()
+      : call.catalog.known
+    const routed =
+      decode !== undefined && this.#isFirstAttempt ? routeByHeaders(call, catalog, members) : null
+    this.#isFirstAttempt = false
+    if (routed !== null) return this.#run(routed, catalog.version, sending)
+    if (decode !== undefined) {
+      const rows = decode()
+      const decoded = members.map((one, at) => ({ ...one, rows: rows[at] ?? [], encoded: undefined }))
+      this.request = { ...this.request, members: decoded, decode: undefined }
+    }
+    return this.#planAndRun(catalog, sending)
+  }
+
+  async #planAndRun(catalog: Tables, sending: Sending): ReturnType<Committer['attempt']> {
+    const [call, { members }] = [this.#call, this.request]
+    const requests = members.flatMap(({ rows }) => rows)
+    const resolved = await resolveStatements(call, catalog, requests, this.#receiptIn())
     if (resolved === null) return null
+    const [alone, { applied }] = [loneWriteOf(members), resolved]
+    // A single write may have reached only some shards of its former table, so it completes there.
+    const all = alone && applied ? [statementOf(call, applied.table, alone)] : resolved.statements
+    for (const { table, plan } of all) {
+      if (plan.givenKeys?.length) await declareGivenKeys(call, table, plan)
+      if (isLinked(table)) await bindReferences(call, table)
+    }
+    if (alone !== undefined) return writeByGroup(all[0] as PlannedStatement, catalog.version)
     let next = 0
-    const statements = request.members.map(({ rows }) =>
-      resolved.statements.slice(next, (next += rows.length)),
-    )
-    const commands = this.#commands
-    if (resolved.applied !== undefined) {
-      const receipts = [{ time: 0n, result: 0, note: resolved.applied.note }]
-      return {
-        reply: { kind: 'repeated', receipts, replies: [] },
-        statements,
-        commands,
-        frame: null,
-        attempts: [],
-      }
-    }
+    const statements = members.map(({ rows }) => all.slice(next, (next += rows.length)))
+    if (applied === undefined)
+      return this.#run({ statements, attempts: new ShardAttempts() }, catalog.version, sending)
+    const receipts = [{ time: 0n, result: 0, note: applied.note }]
+    const reply = { kind: 'repeated', receipts, replies: [] } as const
+    return { reply, statements, commands: this.#commands, frame: null, attempts: [] }
+  }
 
-    for (const { call: granted, table, plan } of resolved.statements) {
-      if (plan.givenKeys?.length) await declareGivenKeys(granted, table, plan)
-      if (isLinked(table)) await bindReferences(granted, table)
-    }
+  /** Null if the request leaves no receipt that a retry could find. */
+  #receiptIn(): ReceiptIn | null {
+    const call = this.#call
+    const planner = loneWriteOf(this.request.members)?.planner
+    if (planner !== undefined && call.requestId === undefined)
+      return call.writeId === undefined ? null : (table) => receiptIn(call, table, planner)
+    const id = planner === undefined ? this.#receipt : changeReceipt(call)
+    return id === null ? null : async () => id
+  }
+
+  /** Sends the members as one frame. */
+  async #run(
+    { statements, attempts }: Routed,
+    catalogVersion: number,
+    sending: Sending,
+  ): Promise<EndedFrame | null> {
+    const [call, request, commands] = [this.#call, this.request, this.#commands]
+    const isEncoded = request.decode !== undefined
     this.#checkMembers(statements)
-
     const deferred = deferredCommands(request.members, statements, commands)
     const { assumed } = request
     const mustSplit =
       request.mustSplit === true ||
-      resolved.statements.some(mustRunAlone) ||
+      statements.some((own) => own.some(mustRunAlone)) ||
       (this.#kind === 'ordered' && request.members.length > 1 && breaksCallOrder(commands, deferred)) ||
-      (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, resolved.statements)))
-    const attempts = new ShardAttempts()
+      (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, statements.flat())))
     const members: FrameMember[] = []
-    for (const [at, member] of request.members.entries())
-      members.push(await planMember(attempts, member, statements[at] as PlannedStatement[], mustSplit))
+    for (const member of request.members) {
+      const own = statements[members.length] as PlannedStatement[]
+      members.push(
+        isEncoded || mustSplit
+          ? unplannedMember(attempts, member, own)
+          : await planMember(attempts, member, own),
+      )
+    }
     const jobs =
       deferred.length === 0 || mustSplit
         ? []
         : await call.lease.lendTo(checkJobs(call.outbox, deferred, this.#hadStaleLease))
-    const frame = this.#frameOf(attempts, members, deferred, jobs, resolved.catalogVersion)
+    const frame = this.#frameOf(attempts, members, deferred, jobs, catalogVersion)
 
     const earlier = deferred[0] && (await fenceDirectAttempts(call, request, commands[0] as KeyCommand))
     let reply: FrameReply = earlier ? replyOfAtomic(earlier) : { kind: 'split' }
@@ -184,6 +232,11 @@ class Committer {
     }
     this.#hadStaleLease ||= reply.kind === 'staleLease'
     if (reply.kind === 'outdated' || reply.kind === 'staleLease') return null
+    // The results of an earlier attempt are built from its note and from plans, so the next attempt plans and finds that note again.
+    if (isEncoded && reply.kind === 'repeated' && request.members.some(hasOutputs)) {
+      sending.mayHaveApplied = true
+      return null
+    }
     // An earlier attempt on an unsharded table has bypassed the outbox, so its replies include those of the jobs.
     const ended = earlier ? { ...frame, keys: this.#keysOf([], []) } : frame
     return { reply: reply as Ended, statements, commands, frame: ended, attempts: attempts.all }
@@ -191,13 +244,14 @@ class Committer {
 
   /** Throws if a member spans tenants, and records what the members use. */
   #checkMembers(statements: readonly (readonly PlannedStatement[])[]): void {
-    const { members } = this.#request
+    const { members } = this.request
     for (const [at, member] of members.entries()) {
       if (!this.#isObserved) observeCommit(this.#call, member, statements[at] as PlannedStatement[])
       requireOneTenant(member, statements[at] as PlannedStatement[])
     }
     this.#isObserved = true
-    this.#call.tracked?.onCommit(statements.map((own, at) => (members[at]?.kind === 'write' ? [] : own)))
+    if (this.#kind !== 'write')
+      this.#call.tracked?.onCommit(statements.map((own, at) => (members[at]?.kind === 'write' ? [] : own)))
   }
 
   #frameOf(
@@ -228,12 +282,12 @@ class Committer {
       })),
       members,
       keys: this.#usesSession ? this.#keysOf(deferred, jobs) : null,
-      bytes: members.reduce((sum, member) => sum + givenBytesOf(member), 0),
+      bytes: members.reduce((sum, member) => sum + (member.encoded?.bytes.length ?? givenBytesOf(member)), 0),
     }
   }
 
   #keysOf(deferred: readonly Deferred[], jobs: FrameKeys['jobs']): FrameKeys {
-    const { members } = this.#request
+    const { members } = this.request
     const relayed = new Set(deferred.map(({ position }) => position))
     const checks = members.flatMap((one, member) => one.checks.map((check) => [member, check] as const))
     const slots = new Set<number>(checks.map(([, { key }]) => slotOf(key)))
@@ -252,7 +306,7 @@ class Committer {
 
   /** A frame without rows is an ordinary write of keys, and needs no queue. */
   async #send(frame: Frame, sending: Sending): Promise<FrameReply> {
-    const [call, { position }] = [this.#call, this.#request]
+    const [call, { position }] = [this.#call, this.request]
     if (frame.shards.length > 0) return call.queues.submit(frame, call, sending)
     const outcomes = frame.members.map(() => ({ kind: 'done', effects: [] }) as const)
     const request = { ...keysOfCommand(frame, outcomes), shards: [], submit: position?.submit }
@@ -279,6 +333,10 @@ class Committer {
     const receipt = first && tag && (await recordReceipt(router, first.shard, tag, SPLIT_NOTE))
     return receipt ? { kind: 'repeated', receipts: [receipt], replies: [] } : { kind: 'split' }
   }
+}
+
+function hasOutputs({ kind, rows }: MemberRequest): boolean {
+  return kind !== 'transaction' && rows.length > 0
 }
 
 /** Whether a delete would make its frame wait for a view. A node without a view of a shard assumes that one of its peers has it. */

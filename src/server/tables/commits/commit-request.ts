@@ -14,6 +14,7 @@ import type { Access } from '../../../state/tables/catalog/shard-rule.ts'
 import { crossShardError } from '../../../state/tables/catalog/shard-rule.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { shardKeyOf } from '../../../state/tables/columns/sharding.ts'
+import type { EncodedMember } from '../../../state/tables/executor/encoded-member.ts'
 import type { Priority } from '../../../state/tables/executor/execute-round.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import type { Call } from '../call/call.ts'
@@ -23,7 +24,9 @@ import type { PlannedStatement, RowRequest } from './resolve-statements.ts'
 /** A single write, an atomic commit or a transaction. The caller has authorized its checks and commands. */
 export type MemberRequest = {
   readonly kind: 'write' | 'commit' | 'transaction'
+  /** While the statements are `encoded`, these are the entries of their header, and have no planner. */
   readonly rows: readonly RowRequest[]
+  readonly encoded?: Pick<EncodedMember, 'bytes' | 'header' | 'tenant'> | undefined
   readonly checks: readonly WatchedKey[]
   readonly commands: readonly Pick<ParsedCommand, 'info' | 'args' | 'database'>[]
   /** The callback of the transaction has thrown, so only its reads are validated. */
@@ -46,6 +49,10 @@ export type CommitRequest = {
   /** Either all are atomic commits, which take effect in this order, or none is. */
   readonly members: readonly MemberRequest[]
   readonly tag: DedupTag | null
+  /** Set while the members are `encoded`. Returns the statements of each, or throws if one is malformed. */
+  readonly decode?: (() => readonly (readonly RowRequest[])[]) | undefined
+  /** The estimated number of values in the encoded statements, for the call's memory lease. */
+  readonly encodedValues?: number
   /** The placement by which the handle has divided its commits. The frame is split if that is outdated. */
   readonly assumed?: Placement | undefined
   /** Returns the members to the handle unexecuted, because one of them would make the others wait. */
@@ -54,6 +61,11 @@ export type CommitRequest = {
   readonly position?:
     | (Required<Pick<AtomicRequest, 'submit'>> & { readonly reached: Promise<void> })
     | undefined
+}
+
+/** Returns the statement of a single write that has a frame to itself. Only such a write may span Raft groups. */
+export function loneWriteOf(members: readonly MemberRequest[]): RowRequest | undefined {
+  return members.length === 1 && members[0]?.kind === 'write' ? members[0].rows[0] : undefined
 }
 
 export function validateCommit({ members }: CommitRequest): void {

@@ -12,36 +12,26 @@ import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import { type Call, databaseOf, type OfTable } from '../call/call.ts'
 import { shardNumbers } from '../shards/shard-routing.ts'
 
-/**
- * The result of a fence. If a former target has already applied the request, `applied` has that table and the note
- * in its receipt.
- */
-export type Fenced = {
-  readonly applied: { readonly table: Table; readonly note: ByteString } | undefined
-}
+/** The table that has already applied a request, and the note in its receipt. */
+export type Applied = { readonly table: Table; readonly note: ByteString }
+/** Returns the ID of the request's receipt in a table, or undefined if no attempt can apply there. */
+export type ReceiptIn = (table: Table) => Promise<string | undefined>
 
 /**
  * Looks for the request's receipt in each former target, and makes those without one refuse every attempt that used an
- * older catalog. The write must then carry the catalog's version. `receiptIn` returns the receipt's ID, or undefined
- * for a table in which no attempt can apply.
- *
- * Returns null if no fence is needed, because the name has not moved recently.
+ * older catalog. The write must then carry the catalog's version.
  */
-export async function fenceFormerTargets(
+export function fenceFormerTargets(
   call: Call,
   catalog: Tables,
   target: OfTable,
-  receiptIn: (former: Table) => Promise<string | undefined>,
-): Promise<Fenced | null> {
-  const [database, name] = [databaseOf(call, target), target.name]
-  const recent = formerTargets(call, catalog, target)
-  if (recent.length === 0) return null
-  const current = tableNamed(catalog, database, name)
-
-  const formers = recent
+  receiptIn: ReceiptIn,
+): Promise<Applied | undefined> {
+  const current = tableNamed(catalog, databaseOf(call, target), target.name)
+  const formers = formerTargets(call, catalog, target)
     .filter(({ collection: table }) => table !== current?.id)
     .flatMap(({ collection: table }) => tableWithId(catalog, table) ?? [])
-  return { applied: await fenceTables(call, catalog, formers, receiptIn) }
+  return fenceTables(call, catalog, formers, receiptIn)
 }
 
 /** The tables to which the name referred until recently. */
@@ -58,9 +48,9 @@ export async function fenceTables(
   call: Call,
   catalog: Tables,
   tables: readonly Table[],
-  receiptIn: (table: Table) => Promise<string | undefined>,
-): Promise<Fenced['applied']> {
-  const fence = async (table: Table): Promise<Fenced['applied']> => {
+  receiptIn: ReceiptIn,
+): Promise<Applied | undefined> {
+  const fence = async (table: Table): Promise<Applied | undefined> => {
     const id = await receiptIn(table)
     if (id === undefined) return undefined
     const step = [ShardStep.fence, id, String(catalog.version)]

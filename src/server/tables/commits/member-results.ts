@@ -8,6 +8,7 @@ import type { WriteEffect } from '../../../state/tables/executor/execute-round.t
 import type { Effect } from '../../../state/tables/executor/program.ts'
 import { Rejection } from '../../../state/tables/executor/rejection.ts'
 import { toBlock } from '../../../state/tables/values/row-block.ts'
+import { decodeByteString } from '../../../state/tables/values/value-codec.ts'
 import { TrackedCall } from '../activity/tracked-call.ts'
 import type { Call } from '../call/call.ts'
 import type { Frame, FrameMember, FrameReply, KeyCommand, KeyResults } from '../frames/frame.ts'
@@ -20,7 +21,7 @@ import type { CommitRequest, MemberRequest, Placement } from './commit-request.t
 import { type PlannedStatement, statementOf } from './resolve-statements.ts'
 
 export type MemberResult =
-  /** `outputs` has an item for each statement. It is undefined if the statement has no output, or has named no row. */
+  /** `outputs` has an item for each statement. It is undefined if the statement has no output. */
   | { readonly kind: 'committed'; readonly outputs: readonly unknown[]; readonly replies: readonly Reply[] }
   /** A result that the callback of the transaction has seen has changed. */
   | { readonly kind: 'stale' }
@@ -57,7 +58,7 @@ export async function resultsOf(
   call: Call,
   { members }: CommitRequest,
   ended: EndedFrame,
-  recordWrite: RecordWrite,
+  recordWrite: RecordWrite | undefined,
 ): Promise<MemberResult[] | null> {
   const { reply } = ended
   if (reply.kind === 'split') return null
@@ -109,11 +110,13 @@ function outputsOf(
   call: Call,
   { kind, rows }: MemberRequest,
   member: number,
-  { effects, sources }: RecordedOutcome & { readonly kind: 'done' },
+  { effects, sources, outputs: encoded }: RecordedOutcome & { readonly kind: 'done' },
   { statements, frame }: EndedFrame,
 ): unknown[] {
-  const outputs: unknown[] = []
-  if (kind === 'transaction') return outputs
+  if (kind === 'transaction') return []
+  if (encoded !== undefined) return decodeByteString(encoded) as unknown[]
+  // A statement that names no row has no effect.
+  const outputs = rows.map(({ emptyOutput }) => emptyOutput)
   for (const [at, own] of effects.entries()) {
     const position = sources?.[at]?.position ?? frame?.members[member]?.positions?.[at] ?? at
     const request = rows[position]
@@ -141,14 +144,14 @@ function refuseDropped(): never {
   })
 }
 
-/** The commits and transactions count as the frame's call, and each single write as a call of its own. */
+/** The commits and transactions count as the frame's call, and so does a single write that is alone. Any other counts as a call of its own. */
 function account(
   call: Call,
   members: readonly MemberRequest[],
   { reply, frame, statements, attempts }: EndedFrame,
   outcomes: readonly RecordedOutcome[],
   results: readonly MemberResult[],
-  recordWrite: RecordWrite,
+  recordWrite: RecordWrite | undefined,
 ): void {
   const { tracked } = call
   if (tracked !== undefined && reply.kind === 'applied') tracked.conflicts += reply.refusals
@@ -162,11 +165,12 @@ function account(
     const examined = 'examined' in outcome ? outcome.examined : undefined
     if (kind !== 'write') tracked?.onExamined(attempts, examined)
     else if (planned !== undefined && result.kind !== 'again') {
-      const write = new TrackedCall(0, planned.request.method, call, planned.table, call.startedMs)
+      const own = frame?.kind === 'write' ? tracked : undefined
+      const write = own ?? new TrackedCall(0, planned.request.method, call, planned.table, call.startedMs)
       write.onWrite(planned.table, planned.shards)
       write.onProgram([], frame?.members[at] as FrameMember)
       write.onExamined(attempts, examined)
-      recordWrite(write, result.kind === 'failed' ? result : undefined)
+      if (own === undefined) recordWrite?.(write, result.kind === 'failed' ? result : undefined)
     }
   }
 }

@@ -21,17 +21,18 @@ import type { Frame, FrameReply, Sending } from '../frames/frame.ts'
 import { effectOfReceipt } from '../frames/notes.ts'
 import { isSchemaChange } from '../reads/read-rows.ts'
 import { reserveIds } from '../statements/auto-ids.ts'
-import { fitsVersion, planOrReject } from '../statements/replanning.ts'
-import type { Planner, RowPlan } from '../statements/row-plan.ts'
+import { fitsVersion, tagOf } from '../statements/replanning.ts'
 import { givenBytesOf, runStatements, ShardAttempts } from '../statements/run-statements.ts'
 import type { ShardAttempt } from '../store/shard-attempt.ts'
+import { awaitReplacement, explainPartialWrite, isFrozen } from './await-replacement.ts'
 import { decodedEffect } from './member-results.ts'
 import { planAgain } from './plan-again.ts'
+import { type PlannedStatement, statementOf } from './resolve-statements.ts'
 
 /** A larger write to several shards is sent shard by shard, to stay well below the limit of a transaction. */
 const TOGETHER_BYTES_MAX = 64 * 1024 * 1024
 
-export type AppliedEffect = Effect & { readonly time: HybridTime }
+type AppliedEffect = Effect & { readonly time: HybridTime }
 
 /** The statement's operations in some of its shards. */
 type Part = {
@@ -40,11 +41,35 @@ type Part = {
   readonly program: Program
 }
 
-export class SplitWrite {
-  /** The plan for the version `#planned` of the table. */
-  plan: RowPlan
-  #planned: Table
-  readonly #planner: Planner
+/**
+ * Applies a single write that the gateway has planned, and returns its output. Returns null if a restore has replaced its table
+ * before any row was written, so that the caller can resolve the name again.
+ */
+export async function writeByGroup(
+  planned: PlannedStatement,
+  catalogVersion: number,
+): Promise<{ readonly output: unknown } | null> {
+  const { call, table, request, plan } = planned
+  const tag = request.planner && (await tagOf(call, table, request.planner, plan))
+  call.tracked?.onWrite(table, plan.shards)
+  const write = new SplitWrite(planned, tag ? { ...tag, catalogVersion } : null)
+  let effects: readonly AppliedEffect[]
+  try {
+    effects = await write.apply()
+  } catch (error) {
+    if (isFrozen(error) && (await awaitReplacement(call, plan.related?.map((one) => one.table) ?? [table])))
+      return null
+    throw await explainPartialWrite(call, table, error)
+  }
+  const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
+  const result = { time, ...write.planned.plan.summarize(effects) }
+  if (plan.countDeleted !== undefined) result.count = await plan.countDeleted(call.reader, effects)
+  return { output: request.output?.(table, result) }
+}
+
+class SplitWrite {
+  /** The statement as it was planned last. */
+  planned: PlannedStatement
   readonly #call: Call
   readonly #table: Table
   readonly #tag: RequestTag | null
@@ -59,18 +84,16 @@ export class SplitWrite {
   /** The shard that records `#firstKey`, if a retry must find it. */
   #deciding: number | undefined
 
-  constructor(call: Call, table: Table, planner: Planner, plan: RowPlan, tag: RequestTag | null) {
-    this.#call = call
-    this.#table = table
-    this.#planned = table
-    this.#planner = planner
-    this.plan = plan
+  constructor(planned: PlannedStatement, tag: RequestTag | null) {
+    this.planned = planned
+    this.#call = planned.call
+    this.#table = planned.table
     this.#tag = tag
   }
 
   /** Resolves with the effects in the order of the plan's shards. A shard to which no generated key leads has none. */
   async apply(): Promise<readonly AppliedEffect[]> {
-    const { shards, sharedKeys } = this.plan
+    const { shards, sharedKeys } = this.planned.plan
     if (sharedKeys === undefined)
       await (shards.length === 1 ? this.#applyWhole(shards) : this.#applyAll(shards))
     else {
@@ -91,7 +114,7 @@ export class SplitWrite {
     { id }: RequestTag,
     shardsFrom: (firstKey: number) => readonly number[],
   ): Promise<void> {
-    const deciding = Number.parseInt(id.slice(-4), 16) % this.plan.shards.length
+    const deciding = Number.parseInt(id.slice(-4), 16) % this.planned.plan.shards.length
     this.#deciding = deciding
     const filled = shardsFrom(firstKey)
     const groups = this.#byGroup([...new Set([deciding, ...filled])])
@@ -154,14 +177,15 @@ export class SplitWrite {
 
   async #prepare(numbers: readonly number[]): Promise<Part> {
     const attempts = new ShardAttempts()
-    const current = newestVersion(this.#call, this.#table)
+    const [call, { request, table, plan }] = [this.#call, this.planned]
+    const current = newestVersion(call, table)
     // The name of a related table may have moved since the last attempt.
-    if (this.plan.related !== undefined || !fitsVersion(this.plan, this.#planned, current))
-      [this.#planned, this.plan] = [current, planOrReject(this.#call, current, this.#planner)]
+    if (plan.related !== undefined || !fitsVersion(plan, table, current))
+      this.planned = statementOf(call, current, request)
     const operations = await attempts.operationsOf(
-      this.#call,
-      this.#planned,
-      this.plan,
+      call,
+      this.planned.table,
+      this.planned.plan,
       numbers,
       this.#firstKey,
     )
@@ -235,7 +259,7 @@ export class SplitWrite {
       members: [program],
       keys: null,
       bytes: givenBytesOf(program),
-      returnsSequence: this.plan.countDeleted !== undefined,
+      returnsSequence: this.planned.plan.countDeleted !== undefined,
     }
   }
 
@@ -258,7 +282,7 @@ export class SplitWrite {
     }
     return numbers.filter((number, at) => {
       const receipt = reply.receipts[at] ?? null
-      const isOwn = outcome?.kind === 'done' && this.plan.countDeleted === undefined
+      const isOwn = outcome?.kind === 'done' && this.planned.plan.countDeleted === undefined
       const effect = isOwn ? outcome.effects[0]?.[at] : receipt && effectOfReceipt(receipt)
       if (effect) this.#effects.set(number, { time: receipt?.time ?? 0n, ...decodedEffect(effect) })
       return Boolean(effect)

@@ -1,6 +1,6 @@
 /**
  * A frame is the unit that a gateway hands to a commit queue: the row writes of one request in one Raft group, after the gateway
- * has authorized and planned them. It is plain data, because the queue may be on another node.
+ * has authorized and routed them. It is plain data, because the queue may be on another node.
  */
 
 import type { ByteString } from '../../../base/bytes.ts'
@@ -77,7 +77,7 @@ export type Frame = {
   readonly shards: readonly FrameShard[]
   readonly members: readonly FrameMember[]
   readonly keys: FrameKeys | null
-  /** The size of the values that the operations carry. */
+  /** The size of the values that the members carry. */
   readonly bytes: number
   /** Makes each shard report the sequence of the frame's first batch, as its result. */
   readonly returnsSequence?: boolean | undefined
@@ -110,7 +110,7 @@ export type FrameReply =
         | Extract<AtomicOutcome, { readonly kind: 'checksFailed' | 'commandFailed' }>
         | ErrorReply
     }
-  /** The gateway must read the catalog and plan the frame again. With `staleLease`, a job was checked before the fence of its lane. */
+  /** The gateway must read the catalog and plan the frame, perhaps again. With `staleLease`, a job was checked before the fence of its lane. */
   | { readonly kind: 'outdated' | 'staleLease' }
   /** A rebuild or a restore has frozen a shard. */
   | { readonly kind: 'frozen' }

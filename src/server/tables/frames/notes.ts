@@ -9,7 +9,7 @@ import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
 import type { MemberOutcome, WriteEffect } from '../../../state/tables/executor/execute-round.ts'
 import { Rejection, type RejectionFields } from '../../../state/tables/executor/rejection.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
-import type { Frame, Receipt } from './frame.ts'
+import type { Frame, FrameMember, Receipt } from './frame.ts'
 
 /** A note keeps returned rows up to this size. */
 const ROWS_BYTES_MAX = 1024 * 1024
@@ -79,12 +79,9 @@ export function noteOfFrame(
     if (outcome.kind === 'rejected') return outcome.rejection
     if (outcome.kind !== 'done') return outcome.kind
     return outcome.effects.map((effects, at) => {
-      const shard = shards[members[member]?.statements[at]?.operations[0]?.draft ?? 0]?.shard ?? ''
-      return [
-        members[member]?.positions?.[at] ?? at,
-        parseShardId(shard).collection,
-        ...effects.map(noteEffect),
-      ]
+      const { encoded, statements, positions } = members[member] as FrameMember
+      const shard = shards[encoded?.drafts[at] ?? statements[at]?.operations[0]?.draft ?? 0]?.shard ?? ''
+      return [positions?.[at] ?? at, parseShardId(shard).collection, ...effects.map(noteEffect)]
     })
   })
   return formatNote(spareBytes < 0 ? { members: noted, attempt: attemptId() } : { members: noted })

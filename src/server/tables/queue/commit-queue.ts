@@ -157,7 +157,8 @@ export class CommitQueue implements RoundOwner {
     if (members.length === 1) return false
     if (kind === 'unordered') return shards.length > 1 && shards.some(this.#isSlowOn)
     const isSlow = shards.map(this.#isSlowOn)
-    const isDelayed = ({ statements }: FrameMember): boolean =>
+    const isDelayed = ({ statements, encoded }: FrameMember): boolean =>
+      encoded?.drafts.some((draft) => isSlow[draft]) ??
       statements.some(({ operations }) => operations.some(({ draft }) => isSlow[draft]))
     return isSlow.includes(true) && !members.every(isDelayed)
   }

@@ -300,16 +300,19 @@ export class Round {
     }
   }
 
-  /** Repeats a frame whose only member was deferred. The client sends the deferred members of a larger frame again itself. */
+  /**
+   * Repeats a frame whose only member was deferred, and returns one that could not be planned to its gateway. The client sends the
+   * deferred members of a larger frame again itself.
+   */
   #defers(
     queued: QueuedFrame,
     [outcome, ...others]: readonly MemberOutcome[],
     shards: readonly Shard[],
     assumed: readonly { readonly holds: readonly object[] }[],
   ): boolean {
-    if (outcome?.kind !== 'deferred' || others.length > 0) return false
+    if (outcome !== undefined && (outcome.kind !== 'deferred' || others.length > 0)) return false
     const queue = this.#queue
-    if (outcome.reason === 'keyTaken') queued.reply.resolve({ kind: 'outdated' })
+    if (outcome === undefined || outcome.reason === 'keyTaken') queued.reply.resolve({ kind: 'outdated' })
     else if (outcome.reason === 'declined') {
       queued.isAlone = true
       // An error counts only if the rows were current. A ReadIndex round costs less than repeating a slow statement.

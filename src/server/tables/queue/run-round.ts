@@ -11,6 +11,7 @@ import { clockOffsetOf } from '../../../env/clock.ts'
 import {
   executeRound,
   type MemberLimits,
+  planFrames,
   type Round,
   type RoundOutput,
 } from '../../../state/tables/executor/execute-round.ts'
@@ -69,13 +70,15 @@ export async function runRound({
       return reply.output
     }
   }
+  // On this thread, the gateway plans the statements before they join a round.
+  const planned = planFrames(round, () => () => null)
   const stores = attempts.map((attempt) => new GatewayStore(attempt))
   // A filter is evaluated by some replica, without a limit. It must not hold the shards of other callers' tables meanwhile.
   const limits = attempts.length > 1 && round.frames.length > 1 ? declineFilters : declineInvalid
   const execute = (): Promise<RoundOutput> =>
-    runOnGateway(executeRound(round, stores, isShared ? limits : null), stores)
+    runOnGateway(executeRound(planned, stores, isShared ? limits : null), stores)
   if (read.length === 0) return execute()
-  const operations = round.frames.flatMap(({ members, stores: positions }) =>
+  const operations = planned.frames.flatMap(({ members, stores: positions }) =>
     members.flatMap(({ statements }) =>
       statements.flatMap((one) =>
         one.operations.map((operation) => ({ ...operation, draft: positions[operation.draft] as number })),

@@ -9,7 +9,9 @@ import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { type Field, fieldNamed, namesOf } from '../../../state/tables/columns/schema.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { toSent } from '../../../state/tables/refusals/sent-refusal.ts'
-import type { RequestContent } from '../call/request-tags.ts'
+import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
+import type { Call } from '../call/call.ts'
+import { changeReceipt, explicitTag, inferredTag, type RequestContent } from '../call/request-tags.ts'
 import type { PlanContext, Planner, RowPlan } from './row-plan.ts'
 
 /** Whether a plan for the version `planned` of a table encodes its rows as the version `current` needs them. */
@@ -21,15 +23,36 @@ export function fitsVersion({ keepsNewFields }: RowPlan, planned: Table, current
 }
 
 /**
- * Returns the table and the content from which the request's tag is computed. It encodes the rows as if no field had
- * been dropped or altered, so that a retry after a schema change gets the same tag.
+ * Returns the tag by which the shards recognise a retry of a single write. The library never reuses a request ID, so its tag need not
+ * cover the content. A Milvus client chooses its own IDs, or sends none.
  */
-export function taggedContent(
-  call: PlanContext,
+export async function tagOf(
+  call: Call,
   table: Table,
   planner: Planner,
   plan: RowPlan,
-): [Table, RequestContent] {
+): Promise<RequestTag | null> {
+  const { requestId, writeId, sender } = call
+  if (requestId !== undefined) return { id: changeReceipt(call), delivery: null }
+  if (writeId !== undefined) return explicitTag(call, writeId, ...taggedContent(call, table, planner, plan))
+  if (!plan.infersTag || sender === undefined) return null
+  return inferredTag(call, sender, ...taggedContent(call, table, planner, plan))
+}
+
+/**
+ * Returns the ID under which `table` would have stored the receipt of a Milvus write. The ID depends on how that table encodes
+ * the rows, so it is undefined if they are invalid there.
+ */
+export async function receiptIn(call: Call, table: Table, planner: Planner): Promise<string | undefined> {
+  const plan = planIfValid(call, table, planner)
+  return plan === null ? undefined : (await tagOf(call, table, planner, plan))?.id
+}
+
+/**
+ * Returns the table and the content from which the request's tag is computed. It encodes the rows as if no field had
+ * been dropped or altered, so that a retry after a schema change gets the same tag.
+ */
+function taggedContent(call: Call, table: Table, planner: Planner, plan: RowPlan): [Table, RequestContent] {
   const { revision, dropped, fields } = table.schema
   const isSame = revision === undefined || (dropped === undefined && !fields.some(({ original }) => original))
   const tagged = isSame ? table : originalOf(table)
@@ -38,7 +61,7 @@ export function taggedContent(
 }
 
 /** Plans the statement, or returns null if it is invalid for this table. */
-export function planIfValid<Plan>(
+function planIfValid<Plan>(
   call: PlanContext,
   table: Table,
   planner: (...args: Parameters<Planner>) => Plan,

@@ -7,7 +7,13 @@
  */
 
 import type { Table } from '../../../state/tables/catalog/tables.ts'
-import type { Effect, OperationOf, RowOperation } from '../../../state/tables/executor/program.ts'
+import type { HybridTime } from '../../../state/tables/common/hybrid-time.ts'
+import type {
+  Effect,
+  OperationOf,
+  ProgramStatement,
+  RowOperation,
+} from '../../../state/tables/executor/program.ts'
 import type { RelatedEffect } from '../../../state/tables/executor/relations/related-effect.ts'
 import type { Compared } from '../../../state/tables/executor/row-selection.ts'
 import type { OrderKey } from '../../../state/tables/filter/row-order.ts'
@@ -29,6 +35,8 @@ export type StatementResult = {
   /** The groups of an aggregate, one shard after another. */
   readonly groups?: readonly AggregateGroup[]
   readonly related?: RelatedEffect | undefined
+  /** The time of a write that had a frame to itself. */
+  readonly time?: HybridTime
 }
 
 /** The first of some consecutive generated keys. `onTakenKey` is set if no guard covers them, so that the executor must look them up. */
@@ -118,6 +126,16 @@ export function comparedIn(
 ): Compared | undefined {
   const compared = request.compared?.(table)
   return compared === undefined || shards.length === 1 ? compared : { ...compared, offset: 0 }
+}
+
+/** Adds to the operations of a statement what its transaction expects of their result. */
+export function programStatementOf(
+  statement: ShapedStatement & { readonly request: Pick<ProgramStatement, 'expected' | 'previewedMs'> },
+  operations: readonly RowOperation[],
+): ProgramStatement {
+  const { expected, previewedMs } = statement.request
+  if (typeof expected !== 'string' || operations[0]?.kind === 'reject') return { operations, expected }
+  return { operations, expected, compared: comparedIn(statement, statement.table), previewedMs }
 }
 
 /** The distinct shards of a statement: its own, and then those that its relations read. */

@@ -133,8 +133,6 @@ function mayRemove(operation: RowOperation, table: TableLayout, fields: readonly
 /** The attempts of one program or frame, in the order of their first use. */
 export class ShardAttempts {
   readonly all: ShardAttempt[] = []
-  /** The shards in which a reference may be checked or applied, or that a relation reads. */
-  readonly #linked = new Set<ShardAttempt>()
   readonly #byTable = new Map<number, ShardAttempt[]>()
 
   on(call: Call, table: Table, number: number): ShardAttempt {
@@ -161,7 +159,7 @@ export class ShardAttempts {
           throw refusalError(SCHEMA_CHANGED)
         }),
       )
-      for (const attempt of used) this.#linked.add(attempt)
+      for (const attempt of used) attempt.isRead = true
       if (call.crossSlotCalls.isObserving)
         call.crossSlotCalls.observe(used.map(({ table, shard }) => ({ table: table.name, shard })))
     }
@@ -203,7 +201,7 @@ export class ShardAttempts {
         if (found !== null && onDelete !== 'restrict') descended.add(found)
       }
     if (!isLinked && descended.size === 0) return program
-    for (const attempt of reached) this.#linked.add(attempt)
+    for (const attempt of reached) attempt.isRead = true
     const { crossSlotCalls } = (this.all[0] as ShardAttempt).call
     if (crossSlotCalls.isObserving)
       crossSlotCalls.observe(Array.from(reached, ({ table, shard }) => ({ table: table.name, shard })))
@@ -215,12 +213,11 @@ export class ShardAttempts {
     programs: readonly Program[],
     more: (attempt: ShardAttempt) => Pick<FrameShard, 'receipts' | 'mayHold'>,
   ): FrameShard[] {
-    const read = new Set(this.#linked)
     for (const { statements } of programs)
       for (const { operations } of statements)
         for (const operation of operations) {
           const attempt = this.all[operation.draft] as ShardAttempt
-          if (readsRows(operation, attempt.layout, 'write')) read.add(attempt)
+          attempt.isRead ||= readsRows(operation, attempt.layout, 'write')
         }
     return this.all.map((attempt) => {
       const { shard, table, keepsNewFields, isParent, givenKeys, generatedKeys } = attempt
@@ -228,7 +225,7 @@ export class ShardAttempts {
       return {
         shard,
         revision: planRevisionOf(table),
-        reads: read.has(attempt) ? 'rows' : keepsNewFields ? 'schema' : null,
+        reads: attempt.isRead ? 'rows' : keepsNewFields ? 'schema' : null,
         isParent,
         mayHold,
         givenKeys: coverRanges(givenKeys),

@@ -42,6 +42,8 @@ export class ShardAttempt<Context extends ReadContext = Call> {
   readonly generatedKeys: KeyRange[] = []
   /** Every read sees the record batches below this. Null until `begin` has resolved, and in a write that reads nothing. */
   sequence: number | null = null
+  /** A member may read its rows, even if none of the frame's operations says so. */
+  isRead = false
   /** The program may look up parents in this shard. */
   isParent = false
   /** A write keeps the fields that it does not know, so it depends on the shard even if it reads no row. */
