@@ -5,6 +5,7 @@ const QUEUE = 'src/server/tables/queue'
 const COMMAND = `${QUEUE}/round-command.ts`
 const CONFIRM = `${QUEUE}/confirm-command.ts`
 const COMMITS = 'src/server/tables/commits'
+const ENCODED = 'src/api/operations/plan-encoded.ts'
 const SHARD = 'src/state/tables/shard/guarded-write.ts'
 const ROUND = 'src/state/tables/executor/execute-round.ts'
 
@@ -15,6 +16,7 @@ function testsOf(file: string): (title: string) => DirectedTest {
 const checks = testsOf('sim/regressions/queue/entry-checks.test.ts')
 const lostReplies = testsOf('sim/regressions/queue/lost-replies.test.ts')
 const bystanders = testsOf('sim/regressions/queue/bystanders.test.ts')
+const headers = testsOf('sim/regressions/queue/headers.test.ts')
 const protocol = testsOf('sim/regressions/library/transaction-protocol.test.ts')
 const receipts = testsOf('sim/regressions/library/commit-receipts.test.ts')
 const contention = testsOf('sim/regressions/library/transaction-contention.test.ts')
@@ -99,6 +101,45 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
     `${QUEUE}/queued-frame.ts`,
     'findOverlap(other.givenKeys, range)',
     'false',
+  ],
+
+  // Headers
+  'header-unauthorized': [
+    headers('the gateway checks the privileges of a header'),
+    `${COMMITS}/plan-members.ts`,
+    '!isAuthorized(call, request.method, request, catalog)',
+    'false',
+  ],
+  'header-reveals-rows': [
+    headers('the gateway checks the privileges of a header'),
+    `${COMMITS}/plan-members.ts`,
+    "!isAuthorized(call, 'Query', request, catalog)",
+    'false',
+  ],
+  'header-table-unchecked': [
+    headers('on a table that the header omits'),
+    ENCODED,
+    'header[2 * entry] !== name',
+    'false',
+  ],
+  'header-privilege-unchecked': [
+    headers('a privilege which the header omits'),
+    ENCODED,
+    'header[2 * entry + 1] !== access',
+    'false',
+  ],
+  'header-tenant-unchecked': [headers('a false tenant'), ENCODED, 'shardValues[0] === tenant', 'true'],
+  'header-shard-unchecked': [
+    headers('a false tenant'),
+    ENCODED,
+    '!staysIn(plan, shard.number, tenant)',
+    'false',
+  ],
+  'plan-outlives-schema': [
+    { file: 'sim/regressions/library/schema-races.test.ts', title: 'while it generates keys' },
+    'src/server/tables/statements/replanning.ts',
+    'current.schema.revision === planned.schema.revision',
+    'true',
   ],
 
   // Receipts and stored replies

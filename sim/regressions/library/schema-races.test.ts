@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import type { Migration } from '../../../src/api/migration-types.ts'
 import { rowSource } from '../../../src/api/operations/row-encoding.ts'
 import { isNull } from '../../../src/api/operators.ts'
+import { NodeCatalog } from '../../../src/server/tables/catalog/table-catalog.ts'
 import { writeOnce } from '../../../src/server/tables/commits/write-once.ts'
 import { ShardReader } from '../../../src/server/tables/reader/shard-reader.ts'
 import { ShardRouter } from '../../../src/server/tables/shards/shard-router.ts'
@@ -15,6 +16,7 @@ import { createSimObjectStore } from '../../object-store/object-store.ts'
 import { createRequest } from '../../workloads/rows/row-messages.ts'
 import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
 import { runConnected } from './connect-scenario.ts'
+import { intercept } from './intercept.ts'
 
 const SCENARIO = { seed: 'races', nodes: 1, node: { heartbeatMs: 200, electionTimeoutMs: 1_000 } }
 
@@ -108,6 +110,23 @@ test('the retry of an applied insert into several shards is not reported as inva
     await inserted
     await assert.rejects(rows.insert([{ a: 1 }]), { code: 'parameterInvalid' })
     assert.equal(await rows.count(), 8)
+  }))
+
+test('a commit whose schema changes while it generates keys is planned again', (t) =>
+  runConnected(SCENARIO, async ({ connect }) => {
+    const db = await connect()
+    const events = await db.tables.create('events', { id: 'auto', schema: { n: 'integer' } })
+    const rows = await db.tables.create('rows', { schema: { n: 'integer', old: 'integer?' } })
+    const other = await connect()
+    intercept(t, [NodeCatalog.prototype, 'allocateIds'], (proceed) =>
+      other.tables.dropField('rows', 'old').then(proceed),
+    )
+    const commit = db
+      .atomic()
+      .insertRows(events, [{ n: 1 }])
+      .insertRows(rows, [{ id: 1, n: 1, old: 1 }])
+    await assert.rejects(commit.commit(), { code: 'parameterInvalid', message: /'old': it was dropped/ })
+    assert.deepEqual([await events.count(), await rows.count()], [0, 0])
   }))
 
 test('a step that replaces a field keeps its values wherever it is interrupted', () =>
