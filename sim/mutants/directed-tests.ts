@@ -342,6 +342,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
     file: 'sim/regressions/library/forwarded-reads.test.ts',
     title: 'has not copied yet',
   },
+  'executor-batches-without-read-index': { file: BATCHES, title: 'behind its read index' },
   'executor-forwards-without-read-index': { file: BATCHES, title: 'behind its read index' },
   'executor-batch-skips-privileges': { file: BATCHES, title: 'a denied read' },
   'executor-batch-reveals-rows': { file: BATCHES, title: 'a denied read' },

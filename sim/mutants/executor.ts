@@ -93,6 +93,13 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
     '[{ shard, layout: table, sequence: null }]',
   ),
   bug(
+    'executor-batches-without-read-index',
+    'the reads of a batch see every write before their read index',
+    'src/api/operations/reads/forward-batch.ts',
+    'sequences[at] ?? null',
+    '1',
+  ),
+  bug(
     'executor-batch-skips-privileges',
     'each read of a batch needs its privilege',
     `${SERVER}/service/brief-reads.ts`,

@@ -54,6 +54,32 @@ function scenario(
   )
 }
 
+scenario(
+  'the reads and previews of a batch are one request to the views',
+  async ({ db, batch }, { mock }) => {
+    const requests = mock.method(ShardReader.prototype, 'run').mock
+    const previewed = (name: string): Promise<unknown> =>
+      db.transaction(async (tx) => (await tx.table(name).query({ where: { text: name } }))[0]?.['text'])
+    const { results } = await batch(() => [previewed('a'), previewed('b'), previewed('a')])
+    assert.deepEqual(results, ['a', 'b', 'a'])
+    assert.deepEqual((await batch(() => [read(db, 'b'), db.tables.get('a').count()])).results, ['b', 1])
+    const sizes = requests.calls.flatMap(({ arguments: [request] }) =>
+      request.kind === 'round' ? [] : request.kind === 'batch' ? request.reads.length : request.kind,
+    )
+    assert.deepEqual(sizes, [3, 2])
+  },
+)
+
+scenario('a view that is not ready declines only its own reads', async ({ db, batch }, { mock }) => {
+  mock.getter(ShardFeed.prototype, 'isIndexing', function (this: ShardFeed) {
+    return this.definition.layout?.name === 'b'
+  })
+  assert.deepEqual(await batch(() => [read(db, 'a'), read(db, 'b'), read(db, 'a')]), {
+    results: ['a', 'b', 'a'],
+    sent: ['readBatch', 'get'],
+  })
+})
+
 scenario('an invalid read fails alone', async ({ db, batch }) => {
   const table = db.tables.get('a')
   assert.deepEqual(

@@ -26,6 +26,7 @@ import type { KnownFilters } from './known-filters.ts'
 import type { ProposedBatches } from './proposed-batches.ts'
 import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
 import {
+  type ExecutorRequest,
   PARTITION_FIELD,
   type RowChoice,
   type ShardDefinition,
@@ -69,7 +70,7 @@ export function* searchedSegments(
 
 export function* answer(
   hosted: Asked,
-  request: Exclude<ViewRequest, { readonly kind: 'deleted' | 'program' | 'round' | 'forwarded' }>,
+  request: Exclude<ViewRequest, ExecutorRequest | { readonly kind: 'deleted' }>,
   prepared: Prepared | undefined,
 ): Task<ViewReply> {
   const { view, indexes } = hosted

@@ -25,7 +25,7 @@ const DEFAULT_EXPANSION = { expansion: 64, isDefaultExpansion: true }
 const NO_ROWS: Rows = { count: 0, columns: new Map() }
 /** Validates only the properties that decoding relies on. The view reports any other invalid property as a failed read. */
 const isRequest = objectWith({
-  kind: (kind) => isString(kind) && kind !== 'program' && kind !== 'round' && kind !== 'forwarded',
+  kind: (kind) => isString(kind) && !['program', 'round', 'forwarded', 'batch'].includes(kind),
   choice: objectWith({ values: listOf(tupleOf(isString, () => true)) }),
 })
 const isStatistics = objectWith({
@@ -98,6 +98,7 @@ export function writeReply(reply: ViewReply, writer: ByteWriter): void {
     reply.kind !== 'executed' &&
       reply.kind !== 'written' &&
       reply.kind !== 'answered' &&
+      reply.kind !== 'answers' &&
       reply.kind !== 'declined',
     'a program runs on the node that planned it',
   )

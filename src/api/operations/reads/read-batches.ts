@@ -1,7 +1,7 @@
 /**
  * A handle sends its concurrent short reads as one call, because a call costs more than a read
- * (docs/internals/design/tables/transactions.md#batches-of-reads). This operation unpacks that call, and runs each
- * read with the code of its own operation, under the limits of brief-reads.ts.
+ * (docs/internals/design/tables/transactions.md#batches-of-reads). This operation unpacks that call, under the limits of
+ * brief-reads.ts. The row reads that need only one shard go to the views together. Any other read runs with the code of its own operation.
  */
 
 import type { BriefRead } from '../../../server/tables/service/brief-reads.ts'
@@ -11,6 +11,9 @@ import { previewOperations } from '../previews.ts'
 import { relatedOperations } from '../relations/related-operations.ts'
 import { rowOperations } from '../row-operations.ts'
 import type { ReadClient, ServiceClient } from '../service-client.ts'
+import type { Statement } from '../transaction-statements.ts'
+import { forwardBatch, type RoutedRead } from './forward-batch.ts'
+import { routeCall } from './plan-read.ts'
 import { searchOperations } from './search-operations.ts'
 
 export type BatchedRead = readonly [operation: string, ...args: unknown[]]
@@ -28,6 +31,8 @@ const BINDERS: Readonly<Record<string, (client: ReadClient) => object>> = {
   related: relatedOperations,
 }
 const ARGUMENTS_MAX = 7
+const ROW_READS = ['get', 'query', 'page', 'count']
+const QUERY = ['Query']
 
 export function readBatchOperations(caller: ServiceClient): ReadBatchOperations {
   return {
@@ -46,31 +51,56 @@ function isRead(read: unknown): boolean {
   return Array.isArray(read) && read.length <= 1 + ARGUMENTS_MAX && BATCHED_OPERATIONS.includes(read[0])
 }
 
-function runAll(
+/** The table of a `get`, `query`, `page` or `count`, or of the preview of a read without relations. Undefined for any other read. */
+function tableOfRowRead([operation, first]: BatchedRead): unknown {
+  if (operation !== 'preview') return ROW_READS.includes(operation) ? first : undefined
+  const statement = first as Statement | undefined
+  return statement?.[0] === 'Query' && statement[2] !== 'related' ? statement[1] : undefined
+}
+
+async function runAll(
   caller: ServiceClient,
-  read: BriefRead,
+  brief: BriefRead,
   reads: readonly BatchedRead[],
 ): Promise<BriefResult[]> {
-  // An operation calls `client.read` synchronously, so one variable can pass it the position in the batch.
-  let position = 0
+  const results: BriefResult[] = reads.map(() => null)
+  const routed: RoutedRead[] = []
+  const running: Promise<unknown>[] = []
+  for (const [position, one] of reads.entries()) {
+    try {
+      const name = caller.forwardsReads ? tableOfRowRead(one) : undefined
+      const found =
+        name === undefined ? null : brief.authorize(position, QUERY, caller.targetOf('Query', name))
+      const route = found && routeCall(one, found.table)
+      if (found && route) routed.push({ position, table: found.table, tracked: found.tracked, ...route })
+      else
+        running.push(
+          runOperation(caller, brief, position, one).then((result) => (results[position] = { result })),
+        )
+    } catch {
+      // The read reports its error when it is sent alone, and so does one that rejects.
+    }
+  }
+  if (routed.length > 0) running.push(forwardBatch(brief.call, routed, results))
+  await Promise.allSettled(running)
+  return results
+}
+
+async function runOperation(
+  caller: ServiceClient,
+  { call, authorize }: BriefRead,
+  position: number,
+  [operation, ...args]: BatchedRead,
+): Promise<unknown> {
   const client: ReadClient = {
     forwardsReads: caller.forwardsReads,
     targetOf: (method, name) => caller.targetOf(method, name),
     read(method, name, action, _input, _selection, revealsRows) {
-      return read(position, revealsRows ? [method, 'Query'] : [method], caller.targetOf(method, name), action)
+      const methods = revealsRows ? [method, 'Query'] : [method]
+      const { table, tracked } = authorize(position, methods, caller.targetOf(method, name))
+      return action({ ...call, tracked }, table)
     },
   }
-  const run = async (one: BatchedRead, at: number): Promise<BriefResult> => {
-    position = at
-    const operation = one[0]
-    const bind = BINDERS[operation] ?? rowOperations
-    try {
-      const result = (bind(client) as unknown as Reads)[operation]?.(...one.slice(1))
-      return { result: await result }
-    } catch {
-      // The read reports its error when it is sent alone.
-      return null
-    }
-  }
-  return Promise.all(reads.map(run))
+  const bind = BINDERS[operation] ?? rowOperations
+  return await (bind(client) as unknown as Reads)[operation]?.(...args)
 }

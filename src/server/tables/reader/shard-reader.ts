@@ -142,13 +142,12 @@ export class ShardReader {
   ): Promise<ViewReply | null> {
     const { feeds, views, tableNameOf } = this.#sources
     const isRelated = request.kind === 'forwarded' && request.related !== undefined
-    const isReady = ({ shard, layout, sequence }: ProgramTarget): boolean => {
-      const feed = feeds.feedOf(shard)
+    const canRun = (target: ProgramTarget): boolean => {
+      const feed = feeds.feedOf(target.shard)
       // A view that still follows its shard's former group is not at the log position of the other views.
-      if (isRelated && feed?.successor !== null) return false
-      return feed?.definition.layout === layout && feed.hasReached(sequence ?? 1) && !feed.isIndexing
+      return isReady(feed, target) && !(isRelated && feed?.successor !== null)
     }
-    if (this.#isStopped || !targets.every(isReady)) return null
+    if (this.#isStopped || !targets.every(canRun)) return null
     const reply = await (request.kind === 'forwarded' && request.snapshot !== undefined
       ? this.#runInSnapshot(request, request.snapshot, targets, signal)
       : views.ask('', request, 0, signal))
@@ -158,7 +157,7 @@ export class ShardReader {
       for (const { shard, plan } of reply.slowScans) this.#slowScans.record(tableNameOf(shard), plan)
     else if (request.kind === 'forwarded' && reply?.plan !== undefined)
       this.#slowScans.record(tableNameOf(request.shard), reply.plan)
-    return targets.every(isReady) ? reply : null
+    return targets.every(canRun) ? reply : null
   }
 
   /** Checks that this node's snapshot has each target, and then runs the read on it. */
@@ -351,6 +350,11 @@ export class ShardReader {
     }
     return null
   }
+}
+
+/** Whether the local view has the planned table, its indexes and the writes that the target needs. */
+export function isReady(feed: ShardFeed | null, { layout, sequence }: ProgramTarget): boolean {
+  return feed?.definition.layout === layout && feed.hasReached(sequence ?? 1) && !feed.isIndexing
 }
 
 function isStored(request: ViewRequest): request is StoredQuestion & { readonly isStored: true } {

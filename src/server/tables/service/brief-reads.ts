@@ -16,16 +16,22 @@ import type { Table } from '../../../state/tables/catalog/tables.ts'
 import type { ExecutorRequest, ViewReply, ViewRequest } from '../../views/view-messages.ts'
 import { TrackedCall } from '../activity/tracked-call.ts'
 import { isAuthorized } from '../call/authorize.ts'
-import { type Action, type Call, findTable, type OfTable } from '../call/call.ts'
+import { type Call, findTable, type OfTable } from '../call/call.ts'
 import type { ProgramTarget } from '../reader/shard-reader.ts'
 
-/** Starts the read at `position` in the batch. `methods` are those whose privileges the read needs. */
-export type BriefRead = <Result>(
-  position: number,
-  methods: readonly string[],
-  target: OfTable,
-  action: Action<Table, Result>,
-) => Promise<Result>
+export type BriefRead = {
+  /** The context that the reads of the batch share. */
+  readonly call: Call
+  /**
+   * Resolves the table of the read at `position` in the batch, and starts its accounting. Throws unless the caller has the privileges
+   * of `methods`.
+   */
+  authorize(
+    position: number,
+    methods: readonly string[],
+    target: OfTable,
+  ): { table: Table; tracked: TrackedCall }
+}
 
 export const NOT_BRIEF: Error = new Error('the read must be sent alone')
 /** Bounds the time for which a group without a quorum delays the reads of other groups. */
@@ -58,13 +64,14 @@ export function runBriefReads<Results>(
   }
   const caller = { principal: call.principal, origin: call.origin }
   const startedMs = call.clock.monotonicMs()
-  const read: BriefRead = (position, methods, target, action) => {
+  const authorize: BriefRead['authorize'] = (position, methods, target) => {
     for (const method of methods) if (!isAuthorized(call, method, target, known)) throw NOT_BRIEF
     const table = findTable(known, call, target)
     const tracked = new TrackedCall(0, methods[0] as string, caller, table, startedMs)
     reads[position] = tracked
-    return action({ ...call, tracked }, table)
+    return { table, tracked }
   }
+  const read = { call, authorize }
   const outcome =
     confirmed !== null
       ? work(read)
