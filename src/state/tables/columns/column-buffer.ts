@@ -137,7 +137,7 @@ export class ColumnBuffer {
   append(column: Column): void {
     if (column.kind !== this.#kind) assert.fail(`a column of ${column.kind}`)
     const before = this.#length
-    this.#appendValidity(column.validity, column.length)
+    this.#validity = appendValidity(this.#validity, before, column.validity, column.length)
     switch (column.kind) {
       case 'texts': {
         const bytes = column.offsets[column.length] as number
@@ -171,7 +171,7 @@ export class ColumnBuffer {
   /** Appends null rows, for a field that did not exist when they were written. */
   appendNulls(count: number): void {
     const first = this.#length
-    this.#appendValidity(new Uint8Array(Math.ceil(count / 8)), count)
+    this.#validity = appendValidity(this.#validity, first, new Uint8Array(Math.ceil(count / 8)), count)
     if (this.#offsets !== null) this.#appendOffsets(new Int32Array(count + 1), count)
     else this.#values = withCapacity(this.#values, (first + count) * this.#width)
     this.#length = first + count
@@ -191,22 +191,18 @@ export class ColumnBuffer {
     for (let row = 1; row <= count; row++) grown[from + row] = base + (offsets[row] as number)
     this.#offsets = grown
   }
+}
 
-  #appendValidity(validity: Validity, count: number): void {
-    if (validity === null && this.#validity === null) return
-    const end = this.#length + count
-    const bytes = Math.ceil(end / 8)
-    let own = this.#validity
-    if (own === null) {
-      own = new Uint8Array(Math.max(FIRST_ROWS, bytes))
-      setBits(own, 0, this.#length)
-    } else own = withCapacity(own, bytes) as Uint8Array
-    if (validity === null) setBits(own, this.#length, end)
-    else
-      for (let row = 0; row < count; row++)
-        if (hasValue(validity, row)) setBits(own, this.#length + row, this.#length + row + 1)
-    this.#validity = own
-  }
+/** Adds the validity of `count` rows to that of `length` rows. It changes `own` in place if that has the capacity. */
+export function appendValidity(own: Validity, length: number, added: Validity, count: number): Validity {
+  if (own === null && added === null) return null
+  const bits = withCapacity(own ?? new Uint8Array(), Math.ceil((length + count) / 8)) as Uint8Array
+  if (own === null) setBits(bits, 0, length)
+  if (added === null) setBits(bits, length, length + count)
+  else
+    for (let row = 0; row < count; row++)
+      if (hasValue(added, row)) setBits(bits, length + row, length + row + 1)
+  return bits
 }
 
 function makeValues(type: DataType, length: number): Growable {

@@ -7,6 +7,7 @@
 import assert from 'node:assert/strict'
 import { pooledArray } from '../../../base/pooled-array.ts'
 import { type Column, hasValue, type Rows } from '../columns/column.ts'
+import { appendValidity } from '../columns/column-buffer.ts'
 import { gatherColumn, gatherValidity } from '../columns/gather-rows.ts'
 import { SECONDS_FIELD } from '../columns/record-batch.ts'
 import { type Field, isDenseVector, type Schema, vectorBytes } from '../columns/schema.ts'
@@ -586,23 +587,8 @@ export class Segment {
     assert(column === given, `field ${field.name} must hold vectors`)
     const vectors = this.#tableOf(field)
     const validity = column === undefined ? new Uint8Array(Math.ceil(count / 8)) : column.validity
-    if (validity !== null || vectors.present !== null) this.#markPresent(vectors, validity, count)
+    vectors.present = appendValidity(vectors.present, this.#count, validity, count)
     vectors.table.append(column?.values ?? new Uint8Array(count * vectorBytes(field)), count)
-  }
-
-  #markPresent(vectors: Vectors, validity: Uint8Array | null, count: number): void {
-    const first = this.#count
-    const bytes = Math.ceil((first + count) / 8)
-    if (vectors.present === null) {
-      vectors.present = new Uint8Array(2 * bytes)
-      setBits(vectors.present, 0, first)
-    } else if (vectors.present.length < bytes) {
-      vectors.present = grown(vectors.present, new Uint8Array(2 * bytes))
-    }
-    if (validity === null) setBits(vectors.present, first, first + count)
-    else
-      for (let row = 0; row < count; row++)
-        if (hasValue(validity, row)) setBits(vectors.present, first + row, first + row + 1)
   }
 }
 
