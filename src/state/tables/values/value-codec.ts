@@ -60,7 +60,6 @@ const [CONTAINER_COST, TYPED_ARRAY_COST, DEEP_CONTAINER_COST] = [4, 8, 32]
 const LIST_LENGTH_MIN = 8
 /** Up to this length, a loop is faster than a call into Buffer. */
 const SHORT_STRING_CHARS = 32
-const PUSHED_ITEMS = 17
 const INITIAL_BYTES = 2_048
 const SPARE_BYTES_MAX = 64 * 1024
 const KNOWN_STRING_BITS = 10
@@ -454,9 +453,13 @@ export class Decoder {
   #array(depth: number): unknown[] {
     const length = this.#count()
     this.#spend(CONTAINER_COST - 1)
-    // oxlint-disable-next-line unicorn/no-new-array -- most arrays are short, and the first `push` allocates 17 elements
-    const items = length <= PUSHED_ITEMS ? new Array<unknown>(length) : []
-    for (let index = 0; index < length; index++) items[index] = this.value(depth)
+    // Most arrays are this short, and the first `push` allocates 17 elements. V8 would clone a preallocated array as a sparse one.
+    if (length === 1) return [this.value(depth)]
+    if (length === 2) return [this.value(depth), this.value(depth)]
+    if (length === 3) return [this.value(depth), this.value(depth), this.value(depth)]
+    if (length === 4) return [this.value(depth), this.value(depth), this.value(depth), this.value(depth)]
+    const items: unknown[] = []
+    for (let left = length; left > 0; left--) items.push(this.value(depth))
     return items
   }
 
