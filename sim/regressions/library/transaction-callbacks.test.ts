@@ -154,3 +154,23 @@ scenario('key calls copy their arguments', async ({ db }) => {
     [{ n: 1 }, { n: '1' }, '1'],
   )
 })
+
+scenario(
+  'a commit waits for a function whose first call is staged, also behind async wrappers',
+  async ({ db, wait, values }) => {
+    // The handle stages an update only after it has previewed one.
+    await db.transaction((tx) => add(tx, 1, 0))
+    const pay = async (tx: Transaction) => {
+      await add(tx, 1, -1)
+      await wait(100)
+      await add(tx, 2, 1)
+    }
+    let callback = async (tx: Transaction): Promise<void> => void pay(tx)
+    for (let wrappers = 0; wrappers <= 3; wrappers++) {
+      await db.transaction(callback)
+      assert.deepEqual(await values(), [-1 - wrappers, 1 + wrappers])
+      const inner = callback
+      callback = async (tx) => inner(tx)
+    }
+  },
+)
