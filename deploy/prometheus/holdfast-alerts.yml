@@ -117,6 +117,25 @@ groups:
           description: An object of the newest backup, or of the archive after it, is missing or corrupt. The
             cluster is taking another backup, which clears the alert.
           action: Run `holdfast backup status` for the object, and to see that the new backup makes progress.
+      - alert: HoldfastBackupsLost
+        expr: holdfast_backup_lost > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: Earlier backups are gone from the store
+          description: Something other than retention or `holdfast backup delete` has removed backups, so
+            their states cannot be restored. A new backup does not clear the alert.
+          action: Run `holdfast backup status` for the name of a lost backup. Put the backups back, or accept
+            the loss with `holdfast backup delete --force NAME`.
+      - alert: HoldfastBackupStoreUnreadable
+        expr: holdfast_backup_store_unreadable > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The stored backups cannot be read
+          description: The store is missing, refuses the node or does not respond. A restore would probably
+            fail too.
+          action: Run `holdfast backup status` for the cause.
       - alert: HoldfastBackupStoreLostData
         expr: holdfast_backup_recent_damage > 0
         labels:

@@ -89,6 +89,8 @@ export const FEATURE_VERSIONS = {
   refusalReceipts: 13,
   /** The cluster key is not replicated, so no backup contains it. Members discard the key of version 12, and fetch the leader's. */
   privateClusterKey: 13,
+  /** The record of the backup history has an inventory of the stored backups. An earlier node would drop it with its next change. */
+  backupInventory: 13,
   /** A frame with relations, filters or digests can be forwarded to the leader's commit queue. */
   selectingFrames: 13,
   /** A table with references can be rebuilt, and the switch moves them to the copy. */

@@ -12,6 +12,7 @@ const TONES: Readonly<Record<string, Tone>> = {
   damaged: 'critical',
   failed: 'critical',
   lagging: 'critical',
+  lost: 'critical',
   missing: 'critical',
   overdue: 'warning',
   running: 'active',
@@ -206,7 +207,7 @@ export function backupsCard({ backups, timeMs: nowMs }: DashboardState): Compone
       columns: [
         { title: 'State', cell: ({ state }) => stateBadge(state) },
         { title: 'Location', cell: ({ location, detail }) => [location, detailLine(detail)] },
-        { title: 'Node', cell: ({ node }) => node },
+        { title: 'Node', cell: ({ node }) => node || MISSING },
         { title: 'Time', cell: ages },
         { title: 'Written', isNumeric: true, cell: ({ storedBytes }) => formatBytes(storedBytes) },
       ],

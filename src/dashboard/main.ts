@@ -98,7 +98,9 @@ function pausedNotice(state: DashboardState | null): ComponentChildren {
 }
 
 function disconnectedNotice(failure: string, state: DashboardState | null): ComponentChildren {
-  const others = (state?.nodes ?? []).filter(({ id, http }) => id !== state?.servedBy && http !== null)
+  const others = (state?.nodes ?? []).filter(
+    (node) => node.id !== state?.servedBy && node.http !== null && node.state !== 'unreachable',
+  )
   return h(
     'p',
     { class: 'notice critical', role: 'alert' },

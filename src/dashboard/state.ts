@@ -217,6 +217,7 @@ export type BackupView = {
     | 'unknown'
     | 'overdue'
     | 'damaged'
+    | 'lost'
   readonly location: string
   /** A label precedes the age, as in "Backup taken 5 min ago". */
   readonly times: readonly { readonly label: string; readonly timeMs: number }[]

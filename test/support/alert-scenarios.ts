@@ -108,6 +108,14 @@ export const ALERT_SCENARIOS: readonly AlertScenario[] = [
   { alert: 'HoldfastPasswordMissing', metric: 'holdfast_password_missing', labels: {}, good: 0, bad: 1 },
   { alert: 'HoldfastBackupFailed', metric: 'holdfast_backup_failed', labels: {}, good: 0, bad: 1 },
   { alert: 'HoldfastBackupDamaged', metric: 'holdfast_backup_newest_damaged', labels: {}, good: 0, bad: 1 },
+  { alert: 'HoldfastBackupsLost', metric: 'holdfast_backup_lost', labels: {}, good: 0, bad: 1 },
+  {
+    alert: 'HoldfastBackupStoreUnreadable',
+    metric: 'holdfast_backup_store_unreadable',
+    labels: {},
+    good: 0,
+    bad: 1,
+  },
   {
     alert: 'HoldfastBackupStoreLostData',
     metric: 'holdfast_backup_recent_damage',

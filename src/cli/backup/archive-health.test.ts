@@ -43,7 +43,7 @@ test('backup status exits with 1 while the archive lags, on any node', async (t)
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
   const healthy = { intervalMs: 300_000, isArchiver: true, restorableUntilMs: 1, problem: null, gap: null }
   for (const [change, code, expected] of [
-    [{ lagMs: 301_000 }, 0, /restorable until \S+\n$/],
+    [{ lagMs: 301_000 }, 0, /archived until \S+\n$/],
     [{ lagMs: 59_000, problem: 'the store is down' }, 0, /LAGGING: the store is down/],
     [{ lagMs: 61_000, problem: 'the store is down' }, 1, /LAGGING: the store is down/],
     [{ lagMs: 361_000 }, 1, /LAGGING: the upload is slow/],

@@ -16,13 +16,13 @@ import { showBytes } from '../../cli-support/show-values.ts'
 import { prepareDestination } from '../../cli-support/target/store-location.ts'
 import { showDuration } from '../../runtime/options/quantities.ts'
 import type { ArchiveStatus } from '../../server/backup/archive/archive-status.ts'
+import { describeLoss, lossAction, NO_LEADER } from '../../server/backup/service/backup-findings.ts'
 import type {
   BackupStatus,
   FinishedBackup,
-  ProofStatus,
   RunningBackup,
 } from '../../server/backup/service/backup-status.ts'
-import { describeProof } from '../../server/backup/service/describe-proof.ts'
+import { describeProof, proofStateOf } from '../../server/backup/service/describe-proof.ts'
 import { NO_CUT } from '../../server/routing/cut/cut-coordinator.ts'
 
 /** The threshold of the alert HoldfastArchiveLagging. */
@@ -50,34 +50,41 @@ export async function createOnNode(flags: CreateFlags, context: CommandContext):
 export async function showBackupStatus(flags: NodeFlags, context: CommandContext): Promise<number> {
   try {
     const own = await askStatus(await findNode(flags, context))
-    const proof = own?.proof ?? (own?.schedule ? await askLeaderForProof(flags, context) : undefined)
-    const status = own && { ...own, ...(proof && { proof }) }
+    const needsLeader = own?.schedule && own.runsSchedule !== true && own.proof === undefined
+    const leader = needsLeader ? await askLeader(flags, context) : null
+    const status =
+      own !== null && leader !== null && typeof leader !== 'string' ? withFindingsOf(leader, own) : own
     context.write(renderBackupStatus(status))
-    const isLate = status?.archive !== undefined && isLagging(status.archive)
-    return status?.failure === null && !isLate && proof?.isDamaged !== true ? EXIT_OK : EXIT_FAILED
+    if (typeof leader === 'string') context.write(`proof: UNKNOWN: ${leader}\n`)
+    return status === null || typeof leader === 'string' || needsAttention(status) ? EXIT_FAILED : EXIT_OK
   } catch (thrown) {
     reportError(context, 'cannot get the backup status', thrown)
     return EXIT_FAILED
   }
 }
 
-/** Only the control leader keeps the proof. The other lines of the status are worth showing if it cannot be reached. */
-async function askLeaderForProof(
-  flags: NodeFlags,
-  context: CommandContext,
-): Promise<ProofStatus | undefined> {
+function needsAttention({ failure, loss, proof, archive }: BackupStatus): boolean {
+  if (failure !== null || loss !== undefined || (archive !== undefined && isLagging(archive))) return true
+  return proof !== undefined && (proof.isDamaged || proof.problem !== null)
+}
+
+/** Only the control leader runs the schedule and checks the store. Returns its status, or the reason why that is unknown. */
+async function askLeader(flags: NodeFlags, context: CommandContext): Promise<BackupStatus | string> {
   try {
     const { status, tls } = await findStatus(flags, context)
     const leaderId = status.groups.find(({ gid }) => gid === CONTROL_GROUP)?.leader
     const leader = status.nodes.find(({ id }) => id === leaderId)
-    if (leader === undefined || leader.http === null) return undefined
-    return (await askNodeStatus({ address: leader.http, who: `node ${leader.id}`, tls })).status.backup?.proof
+    if (leader === undefined) return NO_LEADER
+    if (leader.http === null) return `the control leader, ${leader.id}, has no HTTP port`
+    const { backup } = (await askNodeStatus({ address: leader.http, who: `node ${leader.id}`, tls })).status
+    return backup?.schedule ? backup : `the control leader, ${leader.id}, has no backup-to`
   } catch (error) {
-    context.writeError(
-      `warning: cannot get the proof from the control leader: ${toStorageError(error).message}\n`,
-    )
-    return undefined
+    return `cannot ask the control leader: ${toStorageError(error).message}`
   }
+}
+
+function withFindingsOf({ proof, loss, failure }: BackupStatus, own: BackupStatus): BackupStatus {
+  return { ...own, failure: own.failure ?? failure, ...(proof && { proof }), ...(loss && { loss }) }
 }
 
 async function untilMade(
@@ -113,7 +120,8 @@ async function askStatus(target: NodeTarget): Promise<BackupStatus | null> {
 
 export function renderBackupStatus(status: BackupStatus | null): string {
   if (status === null) return 'backups are disabled on this node\n'
-  const { running, last, failure, schedule, archive, history, proof } = status
+  const { running, last, failure, schedule, archive, history, proof, loss } = status
+  const isProven = proof !== undefined && proofStateOf(proof) === 'sound'
   const lines = [
     schedule === null
       ? 'no schedule'
@@ -126,8 +134,9 @@ export function renderBackupStatus(status: BackupStatus | null): string {
     ...(failure === null
       ? []
       : [`FAILED: ${failure.location}: ${failure.code} ${failure.message}`, `  ${failure.hint}`]),
+    ...(loss === undefined ? [] : [`LOST: ${describeLoss(loss)}`, `  ${lossAction(loss)}`]),
     ...(proof === undefined ? [] : [`proof: ${describeProof(proof).join('\n  ')}`]),
-    ...(archive === undefined ? [] : renderArchive(archive)),
+    ...(archive === undefined ? [] : renderArchive(archive, isProven)),
   ]
   return `${lines.join('\n')}\n`
 }
@@ -137,12 +146,15 @@ function isLagging({ lagMs, intervalMs, isArchiver, problem }: ArchiveStatus): b
   return lagMs > LAG_MS_MAX + (isArchiver && problem === null ? intervalMs : 0)
 }
 
-function renderArchive(archive: ArchiveStatus): readonly string[] {
+/** The archive can be restored only on a backup, so without a sound proof it is merely archived. */
+function renderArchive(archive: ArchiveStatus, isProven: boolean): readonly string[] {
   const { intervalMs, isArchiver, restorableUntilMs, gap } = archive
   const overdue = isArchiver ? 'the upload is slow' : 'the control leader is not archiving'
   const problem = archive.problem ?? (isLagging(archive) ? overdue : null)
   const until =
-    restorableUntilMs === null ? 'no restore point yet' : `restorable until ${isoTime(restorableUntilMs)}`
+    restorableUntilMs === null
+      ? 'no restore point yet'
+      : `${isProven ? 'restorable' : 'archived'} until ${isoTime(restorableUntilMs)}`
   return [
     `archive: every ${showDuration(intervalMs)}; ${isArchiver ? until : 'the control leader archives and has the details'}`,
     ...(problem === null ? [] : [`  LAGGING: ${problem}`]),

@@ -11,6 +11,7 @@ import { createNodeClock } from '../../env-node/node-clock.ts'
 import { createNodeRandom } from '../../env-node/node-random.ts'
 import { openBackup } from '../../runtime/restore/find-restore.ts'
 import {
+  listBackupNames,
   listBackups,
   readManifest,
   removeBackups,
@@ -78,7 +79,13 @@ export async function deleteBackups(
 ): Promise<number> {
   return attempt('cannot delete the backups', context, () =>
     withBackups(flags, context, async ({ store }) => {
-      for (const name of names) await assertExists(store, checkName(name))
+      const stored = await listBackupNames(store)
+      const missing = names.map(checkName).filter((name) => !stored.includes(name))
+      // With --force, deleting a backup that the store has lost ends the cluster's report of that loss.
+      if (missing.length > 0 && flags.force !== true)
+        throw storageError('backupNotFound', {
+          message: `there is no backup ${missing[0]} in ${store.location}`,
+        })
       const lease = await JobLease.take(
         { store, clock: createNodeClock(), random: createNodeRandom() },
         `a command (${randomBytes(8).toString('hex')})`,
@@ -87,6 +94,8 @@ export async function deleteBackups(
         const before = await listBackups(store)
         const proof = await readProof(store)
         if (flags.force !== true) refuseLast(markDamaged(before, proof), names)
+        // Record the names first, or the cluster could report the backups as lost.
+        await recordFindings(store, { deleted: names })
         await removeBackups(store, names)
         // When all backups of a cluster are deleted, delete its log archive too: it cannot be restored without a backup.
         for (const [clusterId, own] of byCluster(before))
@@ -96,19 +105,15 @@ export async function deleteBackups(
         // The changed record makes the cluster drop its report of the deleted backups at once.
         if (proof.damage.length > 0) await recordFindings(store, {})
         context.write(
-          `deleted ${counted(names.length, 'backup')} and ${counted(runs, 'unreferenced run')} from ${store.location}\n`,
+          `deleted ${counted(names.length - missing.length, 'backup')} and ${counted(runs, 'unreferenced run')} from ${store.location}\n`,
         )
+        for (const name of missing) context.write(`${name} was already missing; recorded it as deleted\n`)
       } finally {
         await lease.release([])
       }
       return true
     }),
   )
-}
-
-async function assertExists(store: RunSource['store'], name: string): Promise<void> {
-  if ((await listBackups(store)).some((backup) => backup.name === name)) return
-  throw storageError('backupNotFound', { message: `there is no backup ${name} in ${store.location}` })
 }
 
 function refuseLast(all: readonly StoredBackup[], names: readonly string[]): void {

@@ -122,7 +122,7 @@ function addStoreCommands(backup: Command, context: CommandContext, finish: (cod
   const remove = fromStore(backup, 'delete <names...>', 'delete backups', finish, async (flags, names) => {
     const { deleteBackups } = await import('../backup/store-commands.ts')
     return deleteBackups(names, flags as DeleteFlags, context)
-  }).option('--force', 'allow deleting the last verified backup')
+  }).option('--force', 'allow deleting the last verified backup, or one that the store has lost')
   const history = fromStore(
     backup,
     'history',

@@ -64,6 +64,12 @@ function backupMetrics({ backup }: NodeStatus): readonly Metric[] {
       'Related backup histories that compete with that of this cluster',
       backup.rivalHistories?.length ?? 0,
     ),
+    single(
+      'gauge',
+      'holdfast_backup_lost',
+      '1 on the control leader while earlier backups are gone from the store',
+      bit(backup.loss !== undefined),
+    ),
     ...(last === null
       ? []
       : [
@@ -87,7 +93,7 @@ function backupMetrics({ backup }: NodeStatus): readonly Metric[] {
 /** Only the control leader has these series, once the scheduled location has a backup. */
 function proofMetrics({ backup }: NodeStatus): readonly Metric[] {
   if (backup?.proof === undefined) return []
-  const { ageMs, isOverdue, isDamaged, damagedBackups, hasRecentDamage } = backup.proof
+  const { ageMs, isOverdue, isDamaged, damagedBackups, hasRecentDamage, problem } = backup.proof
   const gauge = (name: string, help: string, value: number): Metric => single('gauge', name, help, value)
   return [
     gauge(
@@ -104,6 +110,11 @@ function proofMetrics({ backup }: NodeStatus): readonly Metric[] {
       'holdfast_backup_newest_damaged',
       '1 if the newest backup, or the archive after it, is damaged',
       bit(isDamaged),
+    ),
+    gauge(
+      'holdfast_backup_store_unreadable',
+      '1 if the last check of the stored backups failed',
+      bit(problem !== null),
     ),
     gauge('holdfast_backup_damaged_backups', 'Retained backups that cannot be restored', damagedBackups),
     gauge(

@@ -11,6 +11,17 @@ export type RecordedDirectory = {
   readonly fileIds: readonly string[]
 }
 
+/** The backups that the cluster last saw in its scheduled location. */
+export type Inventory = {
+  /** A hash of the location's URL. */
+  readonly location: string
+  readonly history: string
+  /** The names of some of the history's backups, from the oldest to the newest. */
+  readonly sample: readonly string[]
+  /** The backups of earlier samples that the location has lost, oldest first, and when the latest loss was found. */
+  readonly loss?: { readonly backups: readonly string[]; readonly foundMs: number }
+}
+
 /** All strings are ASCII. */
 export type HistoryRecord = {
   /** Rises by one with each change. */
@@ -25,6 +36,8 @@ export type HistoryRecord = {
   readonly recovery?: number
   /** The members' data directories. */
   readonly directories?: readonly RecordedDirectory[]
+  /** Written from cluster version 13. */
+  readonly inventory?: Inventory
 }
 
 export type HistoryCommand =

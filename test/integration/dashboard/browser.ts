@@ -80,6 +80,17 @@ export async function turn(area: Locator, button: 'Next' | 'Previous', to: numbe
   return firstColumn(area)
 }
 
+/** With `SCREENSHOTS=DIRECTORY`, saves a picture of the page at its present width, and one at that of a phone. */
+export async function screenshots(page: Page, name: string): Promise<void> {
+  const directory = process.env['SCREENSHOTS']
+  if (directory === undefined) return
+  const size = page.viewportSize() ?? assert.fail('the page has no viewport')
+  await page.screenshot({ path: join(directory, `${name}.png`), fullPage: true })
+  await page.setViewportSize({ width: 390, height: 800 })
+  await page.screenshot({ path: join(directory, `${name}-phone.png`), fullPage: true })
+  await page.setViewportSize(size)
+}
+
 function findChromium(): string {
   const directories = (process.env['PATH'] ?? '').split(delimiter)
   const candidates = ['chromium', 'chromium-browser'].flatMap((name) =>

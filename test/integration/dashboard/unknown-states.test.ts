@@ -169,8 +169,9 @@ async function reportsBackups({ t, page, origin, node, store, cli }: Fixture): P
   const deleted = await backUp()
   await shows(rowOf(page, 'Backups', 'sound'), deleted)
   rmSync(join(store, 'backups', deleted))
-  await page.locator('#backups').filter({ hasNotText: deleted }).waitFor()
-  await rowOf(page, 'Backups', 'sound').waitFor()
+  await shows(rowOf(page, 'Backups', 'lost'), deleted)
+  await rowOf(page, 'Backups', 'sound').filter({ hasNotText: deleted }).waitFor()
+  assert.equal(await page.locator('#backups tr', { hasText: deleted }).count(), 1)
 
   renameSync(store, `${store}-moved`)
   writeFileSync(store, 'not a directory')

@@ -1,6 +1,6 @@
 /**
  * The `proof` object of a backup location records when stored objects were last read, and which were found missing or corrupt
- * (docs/internals/formats/backup.md, "Proof"). The control leader, a backup and `backup verify` all write it, by compare-and-swap.
+ * (docs/internals/formats/backup.md, "Proof"). The control leader, a backup, `backup verify` and `backup delete` write it, by compare-and-swap.
  *
  * Failure model: no restore depends on the record. A missing or corrupt one counts as empty, so objects look older than they are,
  * and the next reading finds their damage again.
@@ -22,6 +22,8 @@ export const PROOF_OBJECT = 'proof'
 const ATTEMPTS_MAX = 5
 /** The record keeps the most recently found damage. */
 const DAMAGE_MAX = 1_000
+/** The record keeps the names of the most recently deleted backups. */
+const DELETED_MAX = 10_000
 /** A reading that is dated further ahead than this was made under a wrong clock, and proves nothing about the present. */
 const CLOCK_SKEW_MS_MAX = 60_000
 
@@ -39,6 +41,8 @@ export type ProofRecord = {
   readonly readings: Readonly<Record<string, Reading>>
   /** Oldest first. */
   readonly damage: readonly Damage[]
+  /** The backups that `backup delete` has removed, so that the cluster does not report them as lost. */
+  readonly deleted?: readonly string[]
 }
 
 /** What a reader of the store has learned. */
@@ -149,14 +153,21 @@ export async function recordFindings(
   }
 }
 
-export function withFindings(record: ProofRecord, { readings, damage = [], intact }: Findings): ProofRecord {
+export function withFindings(record: ProofRecord, findings: Findings): ProofRecord {
+  const { readings, damage = [], intact } = findings
+  const deleted = [...(record.deleted ?? []), ...(findings.deleted ?? [])].slice(-DELETED_MAX)
   const repaired = new Set(intact)
   const known = record.damage.filter(({ object }) => !repaired.has(subjectOf(object)))
   const added = damage.filter(({ object }) => !known.some((one) => one.object === object))
-  return { readings: { ...record.readings, ...readings }, damage: [...known, ...added].slice(-DAMAGE_MAX) }
+  return {
+    readings: { ...record.readings, ...readings },
+    damage: [...known, ...added].slice(-DAMAGE_MAX),
+    ...(deleted.length > 0 && { deleted }),
+  }
 }
 
-function withoutDeleted({ readings, damage }: ProofRecord, backups: readonly StoredBackup[]): ProofRecord {
+function withoutDeleted(record: ProofRecord, backups: readonly StoredBackup[]): ProofRecord {
+  const { readings, damage } = record
   const subjects = new Set<string>()
   for (const { name, manifest } of backups) {
     subjects.add(manifestObject(name))
@@ -165,6 +176,7 @@ function withoutDeleted({ readings, damage }: ProofRecord, backups: readonly Sto
     for (const run of referencedRuns(manifest)) subjects.add(runSubject(run))
   }
   return {
+    ...record,
     readings: Object.fromEntries(Object.entries(readings).filter(([subject]) => subjects.has(subject))),
     damage: damage.filter(({ object }) => subjects.has(subjectOf(object))),
   }
@@ -186,8 +198,8 @@ function decodeProof(bytes: Buffer): ProofRecord {
   try {
     const stored = unframeManifest(bytes, JSON.parse, (detail) => new CorruptProof(detail))
     if (!isProof(stored)) return NO_PROOF
-    const { readings, damage } = stored as ProofRecord
-    return { readings, damage }
+    const { readings, damage, deleted } = stored as ProofRecord
+    return { readings, damage, ...(deleted && { deleted }) }
   } catch (error) {
     if (error instanceof CorruptProof) return NO_PROOF
     throw error
@@ -203,4 +215,5 @@ const isProof = objectWith({
     }),
   ),
   damage: listOf(objectWith({ object: isString, message: isString, foundMs: isCount })),
+  deleted: optional(listOf(isString)),
 })

@@ -14,7 +14,11 @@ import type { Clock } from '../../../env/clock.ts'
 import type { Disk } from '../../../env/disk.ts'
 import type { Logger } from '../../../env/logger.ts'
 import { type Random, randomHex } from '../../../env/random.ts'
-import type { HistoryCommand, HistoryRecord } from '../../../state/machines/backup-history-machine.ts'
+import type {
+  HistoryCommand,
+  HistoryRecord,
+  Inventory,
+} from '../../../state/machines/backup-history-machine.ts'
 import { readAdvice, writeAdvice } from '../../../storage/advice-file.ts'
 import { drawClusterId } from '../../../storage/identity.ts'
 import type { FetchRequest } from '../archive/log-protocol.ts'
@@ -118,6 +122,18 @@ export class HistoryOwner {
     return this.#describe(await this.#parts.submit({ kind: 'readHistory' })).id
   }
 
+  /** Null before the cluster's first claim. Until then, a restored cluster has the record of its source. */
+  async ownRecord(): Promise<HistoryRecord | null> {
+    const record = await this.#parts.submit({ kind: 'readHistory' })
+    return record?.clusterId === this.#parts.clusterId() ? record : null
+  }
+
+  /** Has no effect if the control group's record has changed since `record` was read. */
+  async storeInventory(record: HistoryRecord, inventory: Inventory): Promise<void> {
+    const next = { ...record, ...nextSerial(record, randomHex(this.#parts.random, 6)), inventory }
+    await this.#parts.submit({ kind: 'changeHistory', record: next })
+  }
+
   /** Call before writing to the store. A backup needs a new token, which no earlier copy of the data has. */
   async claim(source: RunSource, needsToken: boolean): Promise<Claim> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
@@ -187,13 +203,13 @@ export class HistoryOwner {
     if (reason === null && isRecorded && !needsToken) return current
     const token = randomHex(random, 6)
     const next = {
-      serial: (record?.serial ?? 0) + 1,
-      tokens: [token, ...(record?.tokens ?? [])].slice(0, TOKENS_MAX),
+      ...nextSerial(record, token),
       clusterId: clusterId(),
       id: reason === null ? current.id : drawClusterId(random),
       parent: reason === null ? current.parent : { id: current.id, timeMs: clock.wallMs(), reason },
       directories,
       ...(recovery > 0 && { recovery }),
+      ...(record?.clusterId === clusterId() && record.inventory && { inventory: record.inventory }),
     }
     assertValid(next)
     assert((next.id === current.id) === (reason === null), 'the history changes exactly when it branches')
@@ -279,6 +295,13 @@ async function readParent(disk: Disk, clusterId: string): Promise<HistoryParent 
   const file = (await readAdvice(disk, HISTORY_FILE)) as { parents?: Record<string, unknown> } | null
   const parent = file?.parents?.[clusterId]
   return isHistoryParent(parent) ? (parent as HistoryParent) : null
+}
+
+function nextSerial(record: HistoryRecord | null, token: string): Pick<HistoryRecord, 'serial' | 'tokens'> {
+  return {
+    serial: (record?.serial ?? 0) + 1,
+    tokens: [token, ...(record?.tokens ?? [])].slice(0, TOKENS_MAX),
+  }
 }
 
 function assertValid({ serial, tokens, clusterId, id, parent, directories = [] }: HistoryRecord): void {

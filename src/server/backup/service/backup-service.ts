@@ -38,6 +38,7 @@ import { expirePredecessors } from '../retention/expire-predecessors.ts'
 import type { HistoryOwner } from './backup-history-owner.ts'
 import type { BackupOptions, BackupWorld } from './backup-options.ts'
 import type { BackupStatus, FailedBackup, FinishedBackup, RunningBackup } from './backup-status.ts'
+import { LossDetector } from './loss-detector.ts'
 import { Prover } from './prover.ts'
 
 /** How long a backup works between pauses. Pages come from another thread, so the event loop also runs between pages. */
@@ -48,6 +49,8 @@ const SCHEDULE_POLL_MS = 10_000
 /** A short `backup-keep` makes the polls more frequent, so that the prover keeps up with it. */
 const POLL_KEEP_SHARE = 0.1
 const POLL_MS_MIN = 500
+/** How often a node checks whether it has become the control leader, which must report a recorded loss without delay. */
+const LEADER_POLL_MS = 500
 /** How often the node lists the backups while none is due. */
 const WATCH_MS = 60_000
 /** The retry delay after a failed scheduled backup. */
@@ -74,6 +77,7 @@ export type BackupServiceOptions = {
   readonly freeze: (group: GroupId, signal: CancelSignal) => Promise<FrozenReplica>
   readonly cuts: Cuts
   readonly catalog: () => Catalog | null
+  readonly clusterVersion: () => number
   readonly publishedRestores: () => number
   /** The index files that a backup includes. */
   readonly indexOffers: () => Promise<readonly IndexOffer[]>
@@ -83,6 +87,7 @@ export type BackupServiceOptions = {
 export class BackupService {
   readonly #parts: BackupServiceOptions
   readonly #prover: Prover
+  readonly #losses: LossDetector
   #running: RunningBackup | null = null
   #last: FinishedBackup | null = null
   #failure: FailedBackup | null = null
@@ -92,6 +97,7 @@ export class BackupService {
   /** The durations of the last two backups to the scheduled destination. The shorter counts, so one full backup delays nothing. */
   #durationsMs: readonly [number, number] = [0, 0]
   #timer: Timer | null = null
+  #leaderTimer: Timer | null = null
   #dueMs = 0
   #watchDueMs = 0
   /** The stored backups at the last check of the schedule. */
@@ -105,8 +111,10 @@ export class BackupService {
 
   constructor(parts: BackupServiceOptions) {
     this.#parts = parts
+    this.#losses = new LossDetector(parts)
     this.#prover = new Prover({
       ...parts,
+      listBackups: (store) => this.#losses.check(store),
       historyId: () => this.history.latest?.id ?? null,
       pacer: () => this.#pacer(this.#stopped),
       onBackupLost: () => {
@@ -131,6 +139,8 @@ export class BackupService {
     const archive = this.#parts.archiveStatus()
     const history = this.history.latest
     const proof = this.#parts.isLeader() ? this.#prover.status() : undefined
+    const runsSchedule = to !== null && this.#parts.isLeader()
+    const { loss, newestBackup: lastKnownBackup } = this.#losses
     return {
       running: this.#running,
       last: this.#last,
@@ -139,6 +149,8 @@ export class BackupService {
       ...(history?.parent && { history }),
       ...(this.#rivals.length > 0 && this.#parts.isLeader() && { rivalHistories: this.#rivals }),
       ...(proof && { proof }),
+      ...(runsSchedule && { runsSchedule, ...(loss && { loss }) }),
+      ...(lastKnownBackup && { lastKnownBackup }),
       ...(archive && { archive }),
     }
   }
@@ -151,12 +163,26 @@ export class BackupService {
   /** Starts the schedule. */
   start(): void {
     if (this.#parts.options.to === null || this.#stopped.aborted) return
+    this.#pollSchedule()
+    this.#pollLeadership(false)
+  }
+
+  /** `hasLoaded`: this node has read the inventory since it became the leader. */
+  #pollLeadership(hasLoaded: boolean): void {
+    const { clock, isLeader, catalog } = this.#parts
+    const leads = isLeader() && catalog() !== null
+    if (leads && !hasLoaded) void this.#losses.load()
+    this.#leaderTimer = clock.setTimer(LEADER_POLL_MS, () => this.#pollLeadership(leads))
+  }
+
+  #pollSchedule(): void {
+    if (this.#stopped.aborted) return
     const { intervalMs, keepMs } = this.#parts.options
     const pollMs = Math.min(SCHEDULE_POLL_MS, intervalMs, Math.max(POLL_MS_MIN, keepMs * POLL_KEEP_SHARE))
     this.#timer = this.#parts.clock.setTimer(pollMs, () => {
       this.#keepProof()
       this.#runIfDue()
-      this.start()
+      this.#pollSchedule()
     })
   }
 
@@ -208,6 +234,7 @@ export class BackupService {
     this.#stopped.abort(reason)
     this.#cancellation.abort(reason)
     this.#timer?.cancel()
+    this.#leaderTimer?.cancel()
     await this.#prover.pause()
     await this.cancel(reason)
   }
@@ -272,6 +299,8 @@ export class BackupService {
       const codec = { compression: world.compression, key: options.key }
       const claim = await this.history.claim({ store, codec }, true)
       const { id: clusterId, isBranch, stamp, sites } = claim
+      // Look for lost backups first. After this backup, they could pass for expired ones.
+      if (url === options.to) await this.#losses.check(store)
       // The name of a vector index file has the sequence number of the last write in it, and a restored node opens the file only
       // after applying that write. List the files before the backup captures the groups, so that it contains those writes.
       const indexes = (await this.#parts.indexOffers()).map((offer) => asOfSequence(offer))

@@ -18,9 +18,18 @@ export type BackupStatus = {
   readonly rivalHistories?: readonly string[]
   /** On the control leader, once the scheduled location has a backup. Absent before release 0.11. */
   readonly proof?: ProofStatus
+  /** Present on the control leader if it has a schedule. Only that node checks the scheduled location. Absent before release 0.13. */
+  readonly runsSchedule?: true
+  /** On the control leader, while the scheduled location lacks backups that nothing should have removed. */
+  readonly loss?: BackupLoss
+  /** The newest backup that this node has known in the scheduled location. It may be outdated on any node but the control leader. */
+  readonly lastKnownBackup?: string
   /** Absent without `archive-interval`. */
   readonly archive?: ArchiveStatus
 }
+
+/** `backup` is the newest one that is known to be lost. */
+export type BackupLoss = { readonly backup: string; readonly foundMs: number }
 
 /** What is known about the stored objects that a restore of the present needs. */
 export type ProofStatus = {

@@ -11,7 +11,7 @@ import { toStorageError } from '../../../base/errors/errors.ts'
 import type { Clock } from '../../../env/clock.ts'
 import type { Logger } from '../../../env/logger.ts'
 import type { ObjectStore } from '../../../env/object-store.ts'
-import { listBackups, manifestObject } from '../format/backup-objects.ts'
+import { manifestObject } from '../format/backup-objects.ts'
 import type { ManifestCache } from '../format/manifest-cache.ts'
 import {
   type Findings,
@@ -20,6 +20,7 @@ import {
   readProof,
   recordFindings,
 } from '../format/proof-record.ts'
+import type { StoredBackup } from '../format/retention-rules.ts'
 import type { RunSource } from '../objects/run-reader.ts'
 import { findLoss } from '../restore/newest-state.ts'
 import { type Assessment, assessHistory } from './assess-backup-history.ts'
@@ -37,6 +38,8 @@ const ASSESS_MS_MAX = 10 * 60_000
 const ASSESS_SHARE = 0.1
 /** How often it checks in between whether another process has changed the proof record, and whether the newest manifest exists. */
 const WATCH_MS = 60_000
+/** The store's client retries for a minute, so the prover reports a store that has left a check unanswered for this long. */
+const SILENCE_MS_MAX = 15_000
 const SLICE_MS = 60_000
 const RECENT_DAMAGE_MS = 86_400_000
 
@@ -48,6 +51,8 @@ export type ProverParts = {
   readonly manifests: ManifestCache
   /** Null until this node has claimed the history. */
   readonly historyId: () => string | null
+  /** Also looks for backups that the store has lost. */
+  readonly listBackups: (store: ObjectStore) => Promise<readonly StoredBackup[]>
   /** Returns a function that yields to the event loop. */
   readonly pacer: () => () => Promise<void>
   /** Called once for each newest backup that turns out damaged, or disappears. */
@@ -65,6 +70,8 @@ export class Prover {
   /** Findings that the store has not accepted yet. Nothing is read meanwhile, or each retry would download the same objects. */
   #unrecorded: Findings | null = null
   #problem: string | null = null
+  /** When the pending check of the store began. */
+  #askedMs: number | null = null
   #running: Promise<void> | null = null
   #isActive = false
 
@@ -84,6 +91,7 @@ export class Prover {
     const { newest, provenMs, isDamaged, damagedBackups, damage } = this.#assessment
     const nowMs = clock.wallMs()
     const ageMs = Math.max(0, nowMs - (provenMs || newest.fullMs))
+    const isSilent = this.#askedMs !== null && clock.monotonicMs() - this.#askedMs > SILENCE_MS_MAX
     return {
       backup: newest.name,
       provenMs: provenMs || null,
@@ -93,7 +101,7 @@ export class Prover {
       damagedBackups,
       damage,
       hasRecentDamage: damage !== null && nowMs - damage.foundMs < RECENT_DAMAGE_MS,
-      problem: this.#problem,
+      problem: this.#problem ?? (isSilent ? 'the store does not respond' : null),
     }
   }
 
@@ -129,14 +137,20 @@ export class Prover {
     const nextMs = this.#problem === null ? Math.min(this.#dueMs, this.#watchDueMs) : this.#dueMs
     if (id === null || clock.monotonicMs() < nextMs) return
     this.#watchDueMs = clock.monotonicMs() + WATCH_MS
+    let isReading = false
     try {
       const store = this.#store ?? (await world.stores.open(options.to as string))
       if (!this.#isActive) return await store.close()
       this.#store = store
       const source = { store, codec: { compression: world.compression, key: options.key } }
-      if (!(await this.#isOutdated(store))) return
+      this.#askedMs = clock.monotonicMs()
+      const isOutdated = await this.#isOutdated(store).finally(() => {
+        this.#askedMs = null
+      })
+      if (!isOutdated) return
       this.#postpone()
       const record = await this.#assess(source, id)
+      isReading = true
       this.#unrecorded ??= await this.#read(source, record)
       if (this.#unrecorded !== null) {
         await recordFindings(store, this.#unrecorded, this.#parts.manifests)
@@ -152,6 +166,8 @@ export class Prover {
       if (this.#problem === null) logger.warning('checking the stored backups failed; retrying', { error })
       this.#problem = error.message
       this.#postpone()
+      // A retry that downloads no objects is cheap, and ends the report soon after the store is back.
+      if (!isReading) this.#dueMs = Math.min(this.#dueMs, clock.monotonicMs() + WATCH_MS)
     }
   }
 
@@ -176,7 +192,7 @@ export class Prover {
     // Take the writer record first, because it may later name a backup that is newer than the listing.
     const writer = this.#parts.options.takeover?.lease.record
     const record = await readProof(source.store)
-    const backups = await listBackups(source.store, manifests)
+    const backups = await this.#parts.listBackups(source.store)
     const assessment = await assessHistory(source, { backups, record }, id, clock.wallMs())
     const loss = writer?.watermark ? await findLoss(source, { record: writer, backups }) : null
     const known = assessment ?? this.#assessment

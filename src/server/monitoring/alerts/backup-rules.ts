@@ -3,6 +3,12 @@ import type { AlertRule } from './alert-rule.ts'
 
 const SECOND_MS = 1_000
 
+/** `doctor` reports these with their details. */
+export const STORE_ALERTS = {
+  lost: 'HoldfastBackupsLost',
+  unreadable: 'HoldfastBackupStoreUnreadable',
+} as const
+
 export const BACKUP_RULES: readonly AlertRule[] = [
   {
     name: 'HoldfastBackupFailed',
@@ -28,6 +34,32 @@ export const BACKUP_RULES: readonly AlertRule[] = [
     meaning:
       'An object of the newest backup, or of the archive after it, is missing or corrupt. The cluster is taking another backup, which clears the alert.',
     action: 'Run `holdfast backup status` for the object, and to see that the new backup makes progress.',
+  },
+  {
+    name: STORE_ALERTS.lost,
+    severity: 'critical',
+    value: { kind: 'metric', metric: 'holdfast_backup_lost' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: 'Earlier backups are gone from the store',
+    meaning:
+      'Something other than retention or `holdfast backup delete` has removed backups, so their states cannot be restored. A new backup does not clear the alert.',
+    action:
+      'Run `holdfast backup status` for the name of a lost backup. Put the backups back, or accept the loss with `holdfast backup delete --force NAME`.',
+  },
+  {
+    name: STORE_ALERTS.unreadable,
+    severity: 'critical',
+    value: { kind: 'metric', metric: 'holdfast_backup_store_unreadable' },
+    fires: 'above',
+    threshold: 0,
+    clearsAt: 0,
+    forMs: 0,
+    summary: 'The stored backups cannot be read',
+    meaning: 'The store is missing, refuses the node or does not respond. A restore would probably fail too.',
+    action: 'Run `holdfast backup status` for the cause.',
   },
   {
     name: 'HoldfastBackupStoreLostData',

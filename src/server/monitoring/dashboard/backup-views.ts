@@ -7,6 +7,7 @@ import { redactText } from '../../../base/display/redaction.ts'
 import { showDuration } from '../../../base/display/show-quantity.ts'
 import type { BackupView } from '../../../dashboard/state.ts'
 import { timeOfName } from '../../backup/format/backup-name.ts'
+import { describeLoss, NO_LEADER } from '../../backup/service/backup-findings.ts'
 import type { ProofStatus } from '../../backup/service/backup-status.ts'
 import { describeProof, proofStateOf } from '../../backup/service/describe-proof.ts'
 import type { NodeStatus } from '../node-status.ts'
@@ -14,7 +15,8 @@ import type { NodeStatus } from '../node-status.ts'
 /** The proofs by their location. */
 type Proofs = ReadonlyMap<string, ProofStatus & { readonly node: string }>
 
-export function backupViews(statuses: readonly NodeStatus[]): readonly BackupView[] {
+/** `leader` is the node that leads the control group, or null. */
+export function backupViews(statuses: readonly NodeStatus[], leader: string | null): readonly BackupView[] {
   const proofs: Proofs = new Map(
     statuses.flatMap(({ nodeId: node, backup }) =>
       backup?.proof && backup.schedule
@@ -26,10 +28,55 @@ export function backupViews(statuses: readonly NodeStatus[]): readonly BackupVie
     .flatMap((status) => runViews(status, proofs))
     .sort((left, right) => Number(right.times[0]?.timeMs) - Number(left.times[0]?.timeMs))
   const archives = statuses.flatMap((status) => archiveViews(status, proofs))
-  return [...proofViews(proofs), ...archives, ...runs, ...scheduleViews(statuses)].map((view) => ({
-    ...view,
-    location: redactText(view.location),
-  }))
+  const stored = proofs.size > 0 ? proofViews(proofs) : unknownViews(statuses, leader)
+  const views = [...statuses.flatMap(lossViews), ...stored, ...archives, ...runs, ...scheduleViews(statuses)]
+  return views.map((view) => ({ ...view, location: redactText(view.location) }))
+}
+
+function lossViews({ nodeId: node, backup }: NodeStatus): readonly BackupView[] {
+  if (!backup?.loss || backup.schedule === null) return []
+  const { loss, schedule } = backup
+  const times = time('Noticed', loss.foundMs)
+  return [
+    {
+      node,
+      state: 'lost',
+      location: schedule.location,
+      times,
+      storedBytes: null,
+      detail: describeLoss(loss),
+    },
+  ]
+}
+
+/** Stands in for the proof of a scheduled location. It says why there is none, and names the newest backup that a node remembers. */
+function unknownViews(statuses: readonly NodeStatus[], leader: string | null): readonly BackupView[] {
+  const [scheduled] = statuses.flatMap(({ backup }) => backup?.schedule ?? [])
+  if (scheduled === undefined) return []
+  const known = statuses
+    .flatMap(({ backup }) => backup?.lastKnownBackup ?? [])
+    .sort()
+    .at(-1)
+  const reason = whyNoProof(statuses, leader)
+  return [
+    {
+      node: leader ?? '',
+      state: 'unknown',
+      location: scheduled.location,
+      times: time('Backup taken', known === undefined ? null : timeOfName(known)),
+      storedBytes: null,
+      detail: known === undefined ? reason : `${reason}; the last known backup is ${known}`,
+    },
+  ]
+}
+
+function whyNoProof(statuses: readonly NodeStatus[], leader: string | null): string {
+  if (leader === null) return NO_LEADER
+  const status = statuses.find(({ nodeId }) => nodeId === leader)
+  if (status === undefined) return `the control leader, ${leader}, does not respond`
+  return status.backup?.schedule
+    ? 'the control leader has not found a backup in the store yet'
+    : `the control leader, ${leader}, has no backup-to, so no node takes or checks backups`
 }
 
 function proofViews(proofs: Proofs): readonly BackupView[] {
@@ -49,10 +96,12 @@ function archiveViews({ nodeId: node, backup }: NodeStatus, proofs: Proofs): rea
   const { location } = backup.schedule
   // An idle archiver writes nothing, so only the proof may notice that the store has failed.
   const proof = proofs.get(location)
-  const isDoubtful = proof !== undefined && (proof.isDamaged || proof.problem !== null)
-  const state = problem !== null ? 'lagging' : isDoubtful ? 'unknown' : 'archiving'
+  const proofState = proof === undefined || restorableUntilMs === null ? 'unknown' : proofStateOf(proof)
+  const isProven = proofState === 'sound'
+  const doubt = proofState === 'unverified' ? 'unverified' : 'unknown'
+  const state = problem !== null ? 'lagging' : isProven ? 'archiving' : doubt
   const detail = `log archive, every ${showDuration(intervalMs)}${problem === null ? '' : `; ${problem}`}`
-  const times = time(isDoubtful ? 'Archived up to' : 'Restorable up to', restorableUntilMs)
+  const times = time(isProven ? 'Restorable up to' : 'Archived up to', restorableUntilMs)
   return [{ node, state, location, times, storedBytes, detail }]
 }
 

@@ -64,7 +64,7 @@ export function clusterViews(own: NodeStatus, catalog: Catalog | null, reports: 
     balancing: own.balancing,
     replicaMoves: statuses.flatMap((status) => status.replicaMoves),
     recoveries: mergeRecoveries(statuses),
-    backups: backupViews(statuses),
+    backups: backupViews(statuses, groups.find(({ id }) => id === CONTROL_GROUP)?.leader ?? null),
   }
 }
 

@@ -82,9 +82,9 @@ test('without a quorum, queues keep their last counts and the list is incomplete
 })
 
 test('the rows of a scheduled location follow its proof', () => {
-  const proof = STATUS.backup?.proof ?? assert.fail()
+  const { proof = assert.fail(), ...unproven } = STATUS.backup ?? assert.fail()
   const location = 'file:///backups'
-  const statesWith = (name: string, change: Partial<typeof proof>): readonly string[] => {
+  const statesWith = (name: string, change: Partial<typeof proof> | null): readonly string[] => {
     const run = {
       attempt: 1,
       madeMs: 1,
@@ -96,19 +96,21 @@ test('the rows of a scheduled location follow its proof', () => {
       problem: null,
     }
     const backup = {
-      ...STATUS.backup,
+      ...unproven,
       running: null,
       failure: null,
       last: { ...run, location, name },
       schedule: { location, intervalMs: 1 },
-      proof: { ...proof, ...change },
+      ...(change && { proof: { ...proof, ...change } }),
     }
-    return backupViews([{ ...STATUS, backup }]).map(({ state }) => state)
+    return backupViews([{ ...STATUS, backup }], STATUS.nodeId).map(({ state }) => state)
   }
   assert.deepEqual(statesWith(proof.backup, {}), ['sound', 'archiving', 'written', 'scheduled'])
   assert.deepEqual(statesWith('deleted', {}), ['sound', 'archiving', 'scheduled'])
   assert.deepEqual(statesWith('deleted', { problem: 'timeout' }), ['unknown', 'unknown', 'scheduled'])
-  assert.deepEqual(statesWith('deleted', { provenMs: null }), ['unverified', 'archiving', 'scheduled'])
+  assert.deepEqual(statesWith('deleted', { provenMs: null }), ['unverified', 'unverified', 'scheduled'])
+  assert.deepEqual(statesWith('deleted', { isOverdue: true }), ['overdue', 'unknown', 'scheduled'])
+  assert.deepEqual(statesWith('deleted', null), ['unknown', 'unknown', 'written', 'scheduled'])
 })
 
 test('a node of an earlier release is listed without details, and is not a problem', () => {

@@ -11,6 +11,7 @@ import { SLOT_COUNT } from '../../../base/ids.ts'
 import type { QueryTotals } from '../../../dashboard/state.ts'
 import { CLOCK_SET_BACK } from '../../control/clock-set-back.ts'
 import { SATURATION } from '../alerts/alert-rules.ts'
+import { STORE_ALERTS } from '../alerts/backup-rules.ts'
 import { RECOVERY_RULES } from '../alerts/recovery-rules.ts'
 import type { GroupStatus, NodeStatus, NodeSummary } from '../node-status.ts'
 import { examineBackups } from './examine-backups.ts'
@@ -43,10 +44,11 @@ export type Examined = {
 const CLOCK_SKEW_MS = 3_000
 const RECENT_BRANCH_MS = 86_400_000
 const VOTERS_WANTED = 3
-/** The alerts that a check reports in more detail: saturation with its cause, the clock with its offset, and each recovery once. */
+/** The alerts that a check reports in more detail: saturation with its cause, the clock with its offset, the backup store with its fault, and each recovery once. */
 const EXAMINED_ALERTS: ReadonlySet<string> = new Set([
   SATURATION.alert,
   CLOCK_SET_BACK.alert,
+  ...Object.values(STORE_ALERTS),
   ...RECOVERY_RULES.map(({ name }) => name),
 ])
 

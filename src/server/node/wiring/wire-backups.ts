@@ -122,6 +122,7 @@ export function wireBackups(
     cuts: node.cuts,
     freeze: (group, signal) => frozen.freeze(group, signal),
     catalog: () => node.cluster.catalog,
+    clusterVersion: () => node.upgrade.clusterVersion,
     publishedRestores: () => node.snapshots?.publishedRestores ?? 0,
     indexOffers: () => node.indexesToSave(),
     archiveStatus: () => node.writer?.archiveStatus() ?? node.archiver?.status(),
