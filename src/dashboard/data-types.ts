@@ -16,6 +16,18 @@ export type KeySummary = {
   readonly ttlMs: number | null
 }
 
+/** An element of a key, or a field of a row. If `isCut`, the request's `whole` parameter takes its position and returns all of it. */
+export type Entry = { readonly cells: readonly string[]; readonly isCut: boolean }
+
+/** Leads from a row to the rows that `filter` selects in `table`. `fields` are the child's, and `id` names a parent row. */
+export type LinkView = {
+  readonly to: 'parent' | 'children'
+  readonly table: string
+  readonly fields: readonly string[]
+  readonly filter: string
+  readonly id?: string
+}
+
 export type RowSummary = {
   readonly id: string
   readonly score?: string
@@ -38,6 +50,7 @@ export type FieldView = {
   readonly type: string
   readonly declaredType?: string
   readonly isSortable?: boolean
+  readonly isFullText?: true
   readonly attributes: readonly string[]
   readonly declaredAttributes?: readonly string[]
   readonly description: string
@@ -57,7 +70,7 @@ export type DataReplies = {
   }
   readonly value: KeySummary & {
     readonly columns: readonly string[]
-    readonly entries: readonly (readonly string[])[]
+    readonly entries: readonly Entry[]
     readonly cursor: string | null
   }
   readonly databases: readonly string[]
@@ -72,6 +85,6 @@ export type DataReplies = {
   readonly count: number
   /** A query, or a search if the request has `text` or `like`. */
   readonly rows: RowsView
-  /** Every field of one row; empty if the row does not exist. */
-  readonly row: readonly (readonly [name: string, value: string])[]
+  /** The name and the value of every field of one row; none if the row does not exist. */
+  readonly row: { readonly fields: readonly Entry[]; readonly links: readonly LinkView[] }
 }

@@ -152,6 +152,10 @@ export function pager(
   )
 }
 
+export function showAllButton(onClick: () => void): ComponentChildren {
+  return h('button', { type: 'button', class: 'show-all', onClick }, 'Show all')
+}
+
 export function counted(count: number, noun: string): string {
   return `${count.toLocaleString('en')} ${noun}${count === 1 ? '' : 's'}`
 }

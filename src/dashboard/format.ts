@@ -39,6 +39,7 @@ export const formatDuration = orMissing((ms) => {
 
 export const formatClock = orMissing((ms) => new Date(ms).toLocaleTimeString(undefined, { hourCycle: 'h23' }))
 
+/** In the browser's time zone, which it names. */
 export const formatTime = orMissing((ms) =>
-  new Date(ms).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium', hourCycle: 'h23' }),
+  new Date(ms).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long', hourCycle: 'h23' }),
 )

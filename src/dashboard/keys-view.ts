@@ -1,25 +1,37 @@
 /** The keys that match a pattern, and the value of the selected one. */
 import { type ComponentChildren, h } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
-import type { DataReplies, KeySummary } from './data-types.ts'
-import { choice, counted, form, indentJson, List, Panel, pager, results, textBox } from './data-widgets.ts'
-import { formatBytes, formatDuration, MISSING } from './format.ts'
+import type { DataReplies, Entry, KeySummary } from './data-types.ts'
+import {
+  choice,
+  counted,
+  form,
+  indentJson,
+  List,
+  Panel,
+  pager,
+  results,
+  showAllButton,
+  textBox,
+} from './data-widgets.ts'
+import { formatBytes, formatDuration, formatTime, MISSING } from './format.ts'
 import { type Paged, useApply, usePages } from './use-data.ts'
-import { linkTo, type Route } from './use-route.ts'
+import { linkTo, navigate, type Route } from './use-route.ts'
 import { badge, type Column, detailLine, errorText, table } from './widgets.ts'
 
 /** A type's index in this list selects its colour. */
 const TYPES = ['string', 'hash', 'list', 'set', 'zset', 'stream', 'queue']
 const DATABASES = Array.from({ length: 16 }, (_, at) => String(at))
-const ALL_TYPES = 'all'
+const ALL = 'all'
+const JOB_STATES = ['failed', 'retrying', 'active', 'waiting', 'delayed']
 /** The panel is too narrow for a column for each field of a job. */
 const JOB_COLUMNS: readonly Column<readonly string[]>[] = [
   {
     title: 'Job',
-    cell: ([id, state = '', attempt, runAt]) => [
+    cell: ([id, state = '', attempt, runAt = '']) => [
       h('div', { class: 'stored' }, id),
       badge(state === 'failed' ? 'critical' : 'neutral', `${state}, attempt ${attempt}`),
-      detailLine(runAt ?? ''),
+      detailLine(`Due ${formatTime(Date.parse(runAt))}`),
     ],
   },
   {
@@ -40,10 +52,10 @@ export function KeysView({ route }: { readonly route: Route }): ComponentChildre
     apply({
       db: read('db'),
       pattern: read('pattern'),
-      type: read('type') === ALL_TYPES ? undefined : read('type'),
+      type: read('type') === ALL ? undefined : read('type'),
     })
   const link = ({ key: name }: KeySummary): ComponentChildren => {
-    const href = linkTo({ ...route, key: name, valueAfter: undefined })
+    const href = linkTo({ ...route, key: name, state: undefined, valueAfter: undefined })
     return h('a', { class: 'stored', href, 'data-name': name, 'aria-current': name === key }, name)
   }
   const expiry = ({ ttlMs }: KeySummary): ComponentChildren =>
@@ -57,7 +69,7 @@ export function KeysView({ route }: { readonly route: Route }): ComponentChildre
       form(
         submit,
         textBox('Pattern', 'pattern', pattern, 'user:*'),
-        choice('Type', 'type', type ?? ALL_TYPES, [ALL_TYPES, ...TYPES]),
+        choice('Type', 'type', type ?? ALL, [ALL, ...TYPES]),
         choice('Database', 'db', db ?? '0', DATABASES),
         h('button', { type: 'submit', class: 'primary' }, 'Scan'),
       ),
@@ -96,8 +108,12 @@ function keysPager(pages: Paged<DataReplies['keys']>): ComponentChildren {
 }
 
 function ValuePanel({ route }: { readonly route: Route }): ComponentChildren {
-  const { db, key = '' } = route
-  const pages = usePages('value', { db, key }, route, 'valueAfter')
+  const { db, key = '', state } = route
+  // The entry that is shown in full belongs to one page, which the URL identifies.
+  const [opened, setOpened] = useState({ page: '', at: 0 })
+  const page = linkTo({ state, valueAfter: route.valueAfter })
+  const whole = opened.page === page ? String(opened.at) : undefined
+  const pages = usePages('value', { db, key, state, whole }, route, 'valueAfter')
   const show = (value: DataReplies['value']): ComponentChildren => [
     h(
       'p',
@@ -113,23 +129,42 @@ function ValuePanel({ route }: { readonly route: Route }): ComponentChildren {
       ),
     ),
     value.type === 'string'
-      ? h('pre', { class: 'stored', tabIndex: 0 }, indentJson(value.entries[0]?.[0] ?? ''))
+      ? h('pre', { class: 'stored', tabIndex: 0 }, indentJson(value.entries[0]?.cells[0] ?? ''))
       : table({
           label: 'Value',
           rows: value.entries,
           page: pages.page,
-          empty: 'No elements on this page.',
-          columns:
-            value.type === 'queue'
-              ? JOB_COLUMNS
-              : value.columns.map((title, at) => ({
-                  title,
-                  cell: (entry: readonly string[]) => h('div', { class: 'stored' }, entry[at]),
-                })),
+          empty: `No ${value.type === 'queue' ? 'jobs' : 'elements'} on this page.`,
+          columns: entryColumns(value, (at) => setOpened({ page, at })),
         }),
   ]
-  const closeLink = linkTo({ ...route, key: undefined, valueAfter: undefined })
-  return h(Panel, { label: 'Value', title: key, closeLink }, pager(pages, ''), results(pages, show))
+  const closeLink = linkTo({ ...route, key: undefined, state: undefined, valueAfter: undefined })
+  const filter = (pages.reply?.type === 'queue' || state !== undefined) && stateFilter(route)
+  return h(Panel, { label: 'Value', title: key, closeLink }, filter, pager(pages, ''), results(pages, show))
+}
+
+function stateFilter(route: Route): ComponentChildren {
+  return form(
+    (read) =>
+      navigate({ ...route, state: read('state') === ALL ? undefined : read('state'), valueAfter: undefined }),
+    choice('State', 'state', route.state ?? ALL, [ALL, ...JOB_STATES]),
+  )
+}
+
+/** The last column of a shortened entry has a button that calls `showAll` with the entry's position. */
+function entryColumns(value: DataReplies['value'], showAll: (at: number) => void): readonly Column<Entry>[] {
+  const plain = (title: string, at: number): Column<readonly string[]> => ({
+    title,
+    cell: (cells) => h('div', { class: 'stored' }, cells[at]),
+  })
+  const columns = value.type === 'queue' ? JOB_COLUMNS : value.columns.map(plain)
+  return columns.map(({ title, cell }, at) => ({
+    title,
+    cell: (entry) => [
+      cell(entry.cells),
+      entry.isCut && at === columns.length - 1 && showAllButton(() => showAll(value.entries.indexOf(entry))),
+    ],
+  }))
 }
 
 /** The time until a key expires. */

@@ -1,7 +1,19 @@
 /** The rows of a table: paged in the order of a column, or ranked by a text search or by similarity to one row. */
 import { type ComponentChildren, h } from 'preact'
-import type { FieldView, RowSummary, RowsView as Rows } from './data-types.ts'
-import { choice, counted, form, indentJson, List, Panel, pager, results, textBox } from './data-widgets.ts'
+import { useState } from 'preact/hooks'
+import type { FieldView, LinkView, RowSummary, RowsView as Rows } from './data-types.ts'
+import {
+  choice,
+  counted,
+  form,
+  indentJson,
+  List,
+  Panel,
+  pager,
+  results,
+  showAllButton,
+  textBox,
+} from './data-widgets.ts'
 import { useApply, useData, usePages } from './use-data.ts'
 import { linkTo, type Route } from './use-route.ts'
 import { type Column, table } from './widgets.ts'
@@ -18,7 +30,8 @@ export function RowsView({ route, fields }: Props): ComponentChildren {
   const count = useData('count', { database, collection: tableName, filter })
   const apply = useApply({ view, ...query }, route)
   const searchFields = pages.reply?.searchFields ?? []
-  const textFields = searchFields.filter(({ isText }) => isText).map(({ name }) => name)
+  // Take them from the schema, because a user who may only search gets no rows before the first search.
+  const textFields = fields.filter(({ isFullText }) => isFullText).map(({ name }) => name)
   const isSearch = text !== undefined || like !== undefined
   const choices = text === undefined ? searchFields.map(({ name }) => name) : textFields
   const submit = (read: (name: string) => string | undefined): void => {
@@ -49,7 +62,7 @@ export function RowsView({ route, fields }: Props): ComponentChildren {
           'filter',
           filter,
           exampleFilter(fields),
-          filter !== undefined && count.failure !== null,
+          filter !== undefined && count.failure !== null && pages.failure !== null,
         ),
         isSearch && choices.length > 1 && choice('Search field', 'field', pages.reply?.field ?? '', choices),
         h('button', { type: 'submit', class: 'primary' }, 'Apply'),
@@ -146,6 +159,19 @@ function columnsOf(reply: Rows, route: Route, fields: readonly FieldView[]): Col
   ]
 }
 
+function linkLine(
+  { view, database }: Route,
+  { to, table: name, fields, filter, id }: LinkView,
+): ComponentChildren {
+  const link = h('a', { href: linkTo({ view, database, collection: name, filter, id }) }, name)
+  const names = h('code', null, fields.join(', '))
+  const words =
+    to === 'parent'
+      ? [names, ' refers to a row of ', link]
+      : ['Rows of ', link, ' that refer to this one by ', names]
+  return h('p', { class: 'facts' }, h('span', null, words))
+}
+
 function RowPanel({
   route,
   isSearchable,
@@ -154,21 +180,29 @@ function RowPanel({
   readonly isSearchable: boolean
 }): ComponentChildren {
   const { database, collection: tableName, id = '' } = route
-  const row = useData('row', { database, collection: tableName, id })
+  const [whole, setWhole] = useState<string>()
+  const row = useData('row', { database, collection: tableName, id, whole })
   return h(
     Panel,
     { label: 'Row', title: `Row ${id}`, closeLink: linkTo({ ...route, id: undefined }) },
-    results(row, (values) =>
-      values.length === 0
+    results(row, ({ fields, links }) =>
+      fields.length === 0
         ? h('p', { class: 'empty' }, 'The row does not exist.')
         : [
             isSearchable && h('p', { class: 'facts' }, similarLink(route, id, 'button primary')),
+            links.map((link) => linkLine(route, link)),
             h(
               'dl',
               { class: 'fields' },
-              values.map(([name, value]) => [
+              fields.map(({ cells: [name, value = ''], isCut }, at) => [
                 h('dt', null, name),
                 h('dd', { class: 'stored' }, indentJson(value)),
+                isCut &&
+                  h(
+                    'dd',
+                    null,
+                    showAllButton(() => setWhole(String(at))),
+                  ),
               ]),
             ),
           ],

@@ -8,6 +8,7 @@ export type Route = {
     | 'pattern'
     | 'type'
     | 'key'
+    | 'state'
     | 'database'
     | 'collection'
     | 'filter'

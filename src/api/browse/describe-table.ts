@@ -34,6 +34,8 @@ export type FieldDescription = {
   readonly isSortable?: boolean
   readonly hasMicroseconds?: true
   readonly isVector: boolean
+  /** The vector field that a BM25 function fills, and that a text search uses. */
+  readonly isFullText?: true
   /** For example `primary key` or `nullable`. */
   readonly attributes: readonly string[]
   /** The same for display: a default timestamp is ISO 8601 text instead of microseconds, and an empty string is quoted. */
@@ -107,6 +109,7 @@ function describeField(table: Table, field: Field, showsIndex: boolean): FieldDe
     isSortable: isComparable(type) && type !== DataType.json && type !== DataType.array,
     ...(hasMicroseconds(field) && { hasMicroseconds: true }),
     isVector: isVector(type),
+    ...(bm25 !== undefined && { isFullText: true }),
     attributes: [...attributes, ...defaults.map((value) => `default ${value}`)],
     declaredAttributes: [...attributes, ...defaults.map((value) => `default ${showDefault(value)}`)],
     description,

@@ -1,15 +1,25 @@
 /** Formats rows and the elements of keys as text that is safe to show in a terminal or a page. */
 import { type ByteString, bytesToUtf8 } from '../../base/bytes.ts'
 import { showBytes, showLines, showText, showTextLines, UNSAFE } from '../../base/display/show-bytes.ts'
+import { tryJson } from '../../base/json/try-json.ts'
 import { stringifyJson } from '../../state/tables/values/deep-json.ts'
 import { toExactItem } from '../../state/tables/values/exact-json.ts'
 import type { KeyType } from './list-keys.ts'
 import { pairsOf, VALUE_COLUMNS } from './read-value.ts'
 
 /** Formats a field value on one line. A missing field becomes an empty string. */
-export function showCell(value: unknown): string {
+export function showCell(value: unknown, isTyped = false): string {
   if (value === undefined) return ''
-  return typeof value === 'string' && value !== '' ? showText(value) : showJson(value)
+  return isPlainText(value, isTyped) ? showText(value) : showJson(value)
+}
+
+/**
+ * Whether the value is a string that needs no quotes to be told from any other value of its column. A column whose type is declared
+ * (`isTyped`) holds only strings and nulls if it holds this string. Any other column can hold every JSON value.
+ */
+export function isPlainText(value: unknown, isTyped: boolean): value is string {
+  if (typeof value !== 'string' || /^$|^null$|^["\s]|\s$/.test(value)) return false
+  return isTyped || tryJson(value) === undefined
 }
 
 /** Valid JSON with exact integers. JSON has no infinity, so such a number becomes a string. */

@@ -37,7 +37,12 @@ export type KeysQuery = {
 }
 
 /** A page can be short, or empty, before the end. `cursor` is null at the end. */
-export type KeysPage = { readonly keys: readonly KeyInfo[]; readonly cursor: string | null }
+export type KeysPage = {
+  readonly keys: readonly KeyInfo[]
+  readonly cursor: string | null
+  /** On the first page: the key whose name is the text of the pattern, if the query does not select it. */
+  readonly namesake?: KeyInfo
+}
 
 /** The maximum COUNT of one SCAN, which limits the number of records that it examines. */
 const SCAN_COUNT_MAX = 5_000
@@ -61,7 +66,15 @@ export async function listKeys(
   const found = await Promise.all(names.sort().map((name) => describeKey(read, name)))
   const isWanted = (info: KeyInfo | null): info is KeyInfo =>
     info !== null && (type ?? info.type) === info.type
-  return { keys: found.filter(isWanted), cursor }
+  const keys = found.filter(isWanted)
+  // As a pattern, a name with a backslash or a bracket usually does not match itself.
+  const matchesItself = !/[[\\]/.test(pattern)
+  const mayBeOmitted = (type !== undefined || !matchesItself) && keys.every(({ key }) => key !== pattern)
+  const namesake =
+    mayBeOmitted && query.cursor === undefined && mayRead(pattern) ? await describeKey(read, pattern) : null
+  return namesake === null || (matchesItself && namesake.type === type)
+    ? { keys, cursor }
+    : { keys, cursor, namesake }
 }
 
 /**

@@ -2,14 +2,14 @@
 
 import { utf8ToBytes } from '../../base/bytes.ts'
 import { parseShown, showBytes, showLines, showText } from '../../base/display/show-bytes.ts'
-import type { DataReplies, KeySummary, RowsView } from '../../dashboard/data-types.ts'
+import type { DataReplies, Entry, KeySummary, RowsView } from '../../dashboard/data-types.ts'
 import { mayOpenDashboard } from '../../server/monitoring/http/dashboard-login.ts'
 import type { Principal } from '../../state/auth/access.ts'
 import { SCAN_POSITION_END } from '../../state/keys/record-keys.ts'
 import { invalidArgument } from '../arguments.ts'
 import { readFittingPage } from '../fitting-page.ts'
 import type { CallNode } from '../operations/table.ts'
-import { shorten, showCell, showEntryInPage, showJson } from './display.ts'
+import { isPlainText, shorten, showCell, showEntryInPage, showJson } from './display.ts'
 import type { KeyInfo } from './list-keys.ts'
 import type { RowTable } from './read-rows.ts'
 import { VALUE_COLUMNS } from './read-value.ts'
@@ -36,21 +36,28 @@ export const PAGE_REQUESTS: {
   session: async ({ principal }) => ({ user: principal.name, mayOpenCluster: mayOpenDashboard(principal) }),
   async keys({ call, query }) {
     const limit = Math.min(PAGE_ITEMS, Number(query.get('limit') ?? PAGE_ITEMS))
-    const { keys, cursor } = await call('browse.keys', {
+    const { keys, cursor, namesake } = await call('browse.keys', {
       pattern: parseShown(query.get('pattern') || '*'),
       type: query.get('type'),
       cursor: query.get('cursor'),
       limit,
     })
     const percent = cursor === null ? 100 : Math.floor((100 * Number(cursor)) / SCAN_POSITION_END)
-    return { keys: keys.map(summarizeKey), cursor, missing: limit - keys.length, percent }
+    const listed = namesake === undefined ? keys : [namesake, ...keys]
+    return { keys: listed.map(summarizeKey), cursor, missing: limit - keys.length, percent }
   },
   async value({ call, query }) {
     const key = parseShown(required(query, 'key'))
-    const page = await call('browse.value', key, { cursor: query.get('cursor'), limit: PAGE_ITEMS })
+    const page = await call('browse.value', key, {
+      cursor: query.get('cursor'),
+      state: query.get('state'),
+      limit: PAGE_ITEMS,
+    })
     const { type, cursor } = page
-    const fit = (cell: string): string => (type === 'string' ? cell : shorten(cell, ELEMENT_LENGTH_MAX))
-    const entries = page.entries.map((entry) => showEntryInPage(type, entry).map(fit))
+    const entries = page.entries.map((entry, at) => {
+      const isWhole = type === 'string' || query.get('whole') === String(at)
+      return fit(showEntryInPage(type, entry), isWhole ? Number.POSITIVE_INFINITY : ELEMENT_LENGTH_MAX)
+    })
     return { ...summarizeKey(page), columns: VALUE_COLUMNS[type], entries, cursor }
   },
   databases: ({ call }) => call('browse.databases'),
@@ -77,13 +84,24 @@ export const PAGE_REQUESTS: {
   },
   async row({ call, query }) {
     const selection = { id: required(query, 'id'), fields: ['*'], limit: 1 }
-    const { columns, rows } = await call('browse.rows', required(query, 'collection'), selection)
-    const show = (value: unknown): string =>
-      typeof value === 'string'
-        ? showLines(utf8ToBytes(shorten(value, FIELD_LENGTH_MAX)))
-        : shorten(showJson(value), FIELD_LENGTH_MAX)
-    return rows.flatMap((row) => columns.map((name) => [showText(name), show(row[name])] as const))
+    const page = await call('browse.rows', required(query, 'collection'), selection)
+    const fields = page.rows.flatMap((row) =>
+      page.columns.map((name, at) => {
+        const value = row[name]
+        const isText = isPlainText(value, page.typedColumns.includes(name))
+        const cells = [showText(name), isText ? showLines(utf8ToBytes(value)) : showJson(value)]
+        return fit(cells, query.get('whole') === String(at) ? Number.POSITIVE_INFINITY : FIELD_LENGTH_MAX)
+      }),
+    )
+    return { fields, links: page.links ?? [] }
   },
+}
+
+function fit(cells: readonly string[], length: number): Entry {
+  return {
+    cells: cells.map((cell) => shorten(cell, length)),
+    isCut: cells.some((cell) => cell.length > length),
+  }
 }
 
 function required(query: ReadonlyMap<string, string>, name: string): string {
@@ -106,7 +124,9 @@ function summarizeRows(table: RowTable & Partial<SearchResult>): Omit<RowsView, 
       excerpt: { column: highlights.column, parts: (highlights.excerpts[at] ?? []).map(showText) },
     }),
     cells: columns.map((name) =>
-      Object.hasOwn(row, name) ? shorten(showCell(row[name]), CELL_LENGTH_MAX) : '',
+      Object.hasOwn(row, name)
+        ? shorten(showCell(row[name], table.typedColumns.includes(name)), CELL_LENGTH_MAX)
+        : '',
     ),
   }))
   return { columns: columns.map(showText), rows, searchFields: table.searchFields }

@@ -17,34 +17,38 @@ export const PAGE_ITEMS_MAX = 10_000
 
 /**
  * Returns a function that executes read commands. On an error reply, it rejects with a `HoldfastError` whose code is the
- * reply's prefix.
+ * reply's prefix. `user` is the caller's name, for the advice in a refusal.
  */
-export function commandReader(keys: KeySession): ReadCommand {
+export function commandReader(keys: KeySession, user: string): ReadCommand {
   return async <Result>(...words: readonly (ByteString | number)[]) => {
     const args = words.map(String)
     const entry = resolveCommand(args)
-    return toPlain(entry.kind === 'error' ? entry : await keys.execute(parseCommand(entry, args))) as Result
+    return toPlain(
+      entry.kind === 'error' ? entry : await keys.execute(parseCommand(entry, args)),
+      user,
+    ) as Result
   }
 }
 
-function toPlain(reply: Reply): PlainReply {
+function toPlain(reply: Reply, user: string): PlainReply {
+  const plain = (item: Reply): PlainReply => toPlain(item, user)
   if (reply === null) return null
   if (typeof reply !== 'object') return String(reply)
-  if (!('kind' in reply)) return reply.map(toPlain)
+  if (!('kind' in reply)) return reply.map(plain)
   switch (reply.kind) {
     case 'error': {
       const [, code = 'ERR', message = ''] = /^(\S+) ?(.*)$/s.exec(bytesToUtf8(reply.text)) ?? []
       throw new HoldfastError({
         code,
-        message: code === 'NOPERM' ? `${message}. ${missingGrant(message)}` : message,
+        message: code === 'NOPERM' ? `${message}. ${missingGrant(message, user)}` : message,
       })
     }
     case 'map':
     case 'pairs':
     case 'nestedMap':
-      return reply.entries.flatMap((pair) => pair.map(toPlain))
+      return reply.entries.flatMap((pair) => pair.map(plain))
     case 'set':
-      return reply.members.map(toPlain)
+      return reply.members.map(plain)
     case 'boolean':
       return reply.value ? '1' : '0'
     case 'nilArray':
@@ -55,8 +59,7 @@ function toPlain(reply: Reply): PlainReply {
 }
 
 /** Redis' message names one command, which the caller never typed. Granting only that one would lead to the next refusal. */
-function missingGrant(denial: string): string {
-  const user = /^User (\S+) has/.exec(denial)?.[1] ?? 'USER'
+function missingGrant(denial: string, user: string): string {
   const grant = (rule: string): string => `An administrator grants this with: ACL SETUSER ${user} ${rule}`
   if (denial.endsWith('access a key')) return `Browsing a key needs read access to it. ${grant('%R~PATTERN')}`
   if (denial.endsWith("'select' command")) return `A database other than 0 needs SELECT. ${grant('+select')}`

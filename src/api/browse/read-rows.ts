@@ -8,12 +8,7 @@ import {
   primaryKeyOf,
   type Schema,
 } from '../../state/tables/columns/schema.ts'
-import {
-  declaredSchema,
-  hasCompositeKey,
-  idFieldOf,
-  shardKeyOf,
-} from '../../state/tables/columns/sharding.ts'
+import { declaredSchema, idFieldOf } from '../../state/tables/columns/sharding.ts'
 import type { Id, Row } from '../api.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { byIds, outputOf } from '../operations/reads/read-options.ts'
@@ -24,7 +19,8 @@ import { unpackRows } from '../packed-rows.ts'
 import type { OrderBy } from '../schema-types.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
 import { readableValue } from './readable-values.ts'
-import { type KeyNames, parseReference, referenceOf } from './row-references.ts'
+import { linksOf, type RowLink } from './row-links.ts'
+import { type KeyNames, keyNamesOf, parseReference, referenceOf } from './row-references.ts'
 
 const CURSOR_CHARS_MAX = 2_048
 
@@ -47,11 +43,13 @@ export type RowTable = KeyNames & {
   /** The primary key, the declared fields, and then the dynamic fields of these rows. */
   readonly columns: readonly string[]
   readonly rows: readonly Row[]
+  /** The columns whose type is declared, and is not JSON. */
+  readonly typedColumns: readonly string[]
   readonly searchFields: readonly { readonly name: string; readonly isText: boolean }[]
 }
 
-/** `next` is the `after` of the next page, or null at the end. */
-export type RowsPage = RowTable & { readonly next: string | null }
+/** `next` is the `after` of the next page, or null at the end. `links` are those of the row that `id` selects. */
+export type RowsPage = RowTable & { readonly next: string | null; readonly links?: readonly RowLink[] }
 
 export async function readRows(call: ServiceClient, name: string, query: RowsQuery): Promise<RowsPage> {
   checkOptions('browse.rows', query, ['filter', 'fields', 'limit', 'after', 'id', 'orderBy'])
@@ -77,7 +75,8 @@ export async function readRows(call: ServiceClient, name: string, query: RowsQue
     }),
   )
   const next = rows.length > limit ? referenceOf(keyNamesOf(schema), rows[limit - 1] as Row) : null
-  return { ...toTable(schema, rows.slice(0, limit)), next }
+  const links = id === undefined || rows[0] === undefined ? undefined : await linksOf(call, name, rows[0])
+  return { ...toTable(schema, rows.slice(0, limit)), next, ...(links && { links }) }
 }
 
 /**
@@ -108,13 +107,6 @@ async function readSortedPage(
 
 function hashOf(cursor: string): string {
   return createHash('sha256').update(cursor).digest('base64url')
-}
-
-export function keyNamesOf(schema: Schema): KeyNames {
-  return {
-    primaryKey: idFieldOf(schema).name,
-    ...(hasCompositeKey(schema) && { shardKey: shardKeyOf(schema)?.name }),
-  }
 }
 
 /** The stored primary key of the row that `text` names. */
@@ -151,5 +143,6 @@ export function toTable(schema: Schema, rows: readonly Row[]): RowTable {
   const searchFields = schema.fields
     .filter(({ type }) => isVector(type))
     .map(({ name, bm25 }) => ({ name, isText: bm25 !== undefined }))
-  return { ...keys, columns, rows: rows.map(readable), searchFields }
+  const typedColumns = declared.filter((name) => fieldNamed(schema, name)?.type !== DataType.json)
+  return { ...keys, columns, typedColumns, rows: rows.map(readable), searchFields }
 }

@@ -1,18 +1,14 @@
 /** Reads one page of the value of a key of any type. */
 import { isUtf8 } from 'node:buffer'
 import { type ByteString, bytesToBuffer } from '../../base/bytes.ts'
-import { BATCH_JOBS_MAX } from '../../state/keys/types/queue/queue-limits.ts'
 import { checkOptions, invalidArgument } from '../arguments.ts'
 import { HoldfastError } from '../holdfast-error.ts'
 import { describeKey, type KeyInfo, type KeyType } from './list-keys.ts'
 import { checkLimit, checkStrings, type ReadCommand } from './read-command.ts'
+import { type JobsQuery, readJobs } from './read-jobs.ts'
 
-export type ValueQuery = {
-  readonly cursor?: string | undefined
-  readonly limit: number
-  /** For a queue: lists only the jobs in this state. */
-  readonly state?: string | undefined
-}
+/** `state` applies only to a queue. */
+export type ValueQuery = JobsQuery
 
 type Entries = {
   /** One value for each of `VALUE_COLUMNS`; a stream entry has its ID and then all its fields and values. */
@@ -35,8 +31,6 @@ export const VALUE_COLUMNS: Readonly<Record<KeyType, readonly string[]>> = {
 
 /** A page of a string has this many bytes for each item of the limit. */
 const STRING_BYTES_PER_ITEM = 1_024
-/** Failed jobs are listed first, because they need attention. */
-const LISTED_STATES = ['failed', 'active', 'waiting', 'delayed']
 
 export async function readValue(read: ReadCommand, key: ByteString, query: ValueQuery): Promise<ValuePage> {
   checkOptions('browse.value', query, ['cursor', 'limit', 'state'])
@@ -86,29 +80,6 @@ async function readStream(read: ReadCommand, key: ByteString, from: string, limi
     entries: found.slice(0, limit).map(([id, fields]) => [id, ...fields]),
     cursor: found[limit]?.[0] ?? null,
   }
-}
-
-/** The cursor is a state and a cursor of QLIST. A page has at most one reply for each state, which bounds its size. */
-async function readJobs(
-  read: ReadCommand,
-  key: ByteString,
-  { state, cursor, limit }: ValueQuery,
-): Promise<Entries> {
-  type Job = [id: string, data: string, state: string, attempt: string, runAtMs: string, error: string | null]
-  const states = LISTED_STATES.filter((each) => each === (state ?? each))
-  if (states.length === 0) throw invalidArgument(`the state must be one of ${LISTED_STATES.join(', ')}`)
-  const [first = '', position = ''] = cursor?.split(':') ?? [states[0], '0']
-  if (!states.includes(first)) throw invalidArgument('the cursor is not valid')
-  const entries: ByteString[][] = []
-  for (const listed of states.slice(states.indexOf(first))) {
-    if (entries.length === limit) return { entries, cursor: `${listed}:0` }
-    const range = [listed === first ? position : '0', Math.min(limit - entries.length, BATCH_JOBS_MAX)]
-    const [next, jobs] = await read<[string, Job[]]>('holdfast.qlist', key, listed, ...range)
-    for (const [id, data, , attempt, runAtMs, error] of jobs)
-      entries.push([id, listed, attempt, new Date(Number(runAtMs)).toISOString(), error ?? '', data])
-    if (next !== '0') return { entries, cursor: `${listed}:${next}` }
-  }
-  return { entries, cursor: null }
 }
 
 /** Drops an incomplete UTF-8 character from the end of a page. The next page begins with it, so both pages are valid text. */

@@ -1,9 +1,17 @@
 /** Names a row in a command or a URL: by its ID, or as `TENANT/ID` in a table that is sharded by another field. */
-import { compositeKey } from '../../state/tables/columns/sharding.ts'
+import type { Schema } from '../../state/tables/columns/schema.ts'
+import { compositeKey, hasCompositeKey, idFieldOf, shardKeyOf } from '../../state/tables/columns/sharding.ts'
 import type { Id, Row } from '../api.ts'
 import { invalidArgument } from '../arguments.ts'
 
 export type KeyNames = { readonly primaryKey: string; readonly shardKey?: string | undefined }
+
+export function keyNamesOf(schema: Schema): KeyNames {
+  return {
+    primaryKey: idFieldOf(schema).name,
+    ...(hasCompositeKey(schema) && { shardKey: shardKeyOf(schema)?.name }),
+  }
+}
 
 export function referenceOf({ primaryKey, shardKey }: KeyNames, row: Row): string {
   const id = String(row[primaryKey] as Id)

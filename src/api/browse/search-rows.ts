@@ -18,9 +18,9 @@ import type { ServiceClient } from '../operations/service-client.ts'
 import { unpackRows } from '../packed-rows.ts'
 import { type Excerpt, findExcerpts } from './excerpts.ts'
 import { checkLimit, checkStrings } from './read-command.ts'
-import { keyNamesOf, parseId, type RowSelection, type RowTable, selectFields, toTable } from './read-rows.ts'
+import { parseId, type RowSelection, type RowTable, selectFields, toTable } from './read-rows.ts'
 import { shortestFloat } from './readable-values.ts'
-import { referenceOf } from './row-references.ts'
+import { keyNamesOf, referenceOf } from './row-references.ts'
 
 /** Has exactly one of `text`, `vector` and `like`, which is a primary key as text. */
 export type SearchQuery = RowSelection & {

@@ -20,7 +20,7 @@ export type BrowseOperations = {
 }
 
 export function browseOperations(context: OperationContext): BrowseOperations {
-  const read = commandReader(context.keys)
+  const read = commandReader(context.keys, context.principal.name)
   return {
     'browse.keys': (query) => listKeys(read, (key) => mayReadKey(context, key), query),
     'browse.value': (key, query) => readValue(read, key, query),

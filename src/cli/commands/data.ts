@@ -63,7 +63,10 @@ export function addDataCommands(
   add(queues, 'pause', '<queue>', 'stop all workers from starting jobs of a queue')
   add(queues, 'resume', '<queue>', 'let workers start jobs of a paused queue')
   add(queues, 'jobs', '<queue>', 'list jobs with their errors, failed jobs first')
-    .option('--state <STATE>', 'list only jobs in this state: failed, active, waiting or delayed')
+    .option(
+      '--state <STATE>',
+      'list only jobs in this state: failed, active, waiting, delayed, or retrying after an error',
+    )
     .option('--limit <N>', 'maximum number of jobs', '50')
     .option('--cursor <CURSOR>', 'continue an earlier listing')
   add(queues, 'retry', '<queue>', 'requeue failed jobs and reset their attempts')

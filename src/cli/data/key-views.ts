@@ -19,16 +19,19 @@ export async function findKeys(
   const query = { pattern: parseShown(pattern ?? '*'), type: flags.type }
   const keys: KeyInfo[] = []
   let cursor = flags.cursor
+  let namesake: KeyInfo | undefined
   do {
     const page = await call('browse.keys', { ...query, cursor, limit: limit - keys.length })
     keys.push(...page.keys)
+    namesake ??= page.namesake
     cursor = page.cursor ?? undefined
   } while (cursor !== undefined && keys.length < limit)
-  return { keys, cursor: cursor ?? null }
+  return { keys, cursor: cursor ?? null, ...(namesake && { namesake }) }
 }
 
 export async function scanKeys(call: CallNode, pattern: string | undefined, flags: ViewFlags): Promise<View> {
-  const { keys, cursor } = await findKeys(call, pattern, flags)
+  const { keys, cursor, namesake } = await findKeys(call, pattern, flags)
+  const hint = namesake === undefined ? '' : `, but a ${namesake.type} has this name; keys show prints it`
   const rows = keys.map(({ key, type, size, ttlMs }) => [
     showBytes(key),
     type,
@@ -38,7 +41,7 @@ export async function scanKeys(call: CallNode, pattern: string | undefined, flag
   return {
     json: { keys: keys.map((info) => ({ ...info, key: toJson(info.key) })), cursor },
     text: keys.length === 0 ? '' : renderColumns(['KEY', 'TYPE', 'SIZE', 'EXPIRES IN'], rows),
-    note: keys.length === 0 ? 'no keys match' : continuation(cursor),
+    note: keys.length === 0 ? `no keys match${hint}` : continuation(cursor),
   }
 }
 

@@ -124,7 +124,7 @@ export async function listJobs(
   return {
     json: { jobs: valueToJson(page), cursor: page.cursor },
     text: rows.length === 0 ? '' : renderTable(headings, rows),
-    note: rows.length === 0 ? 'no jobs match' : continuation(page.cursor),
+    note: rows.length === 0 && page.cursor === null ? 'no jobs match' : continuation(page.cursor),
   }
 }
 

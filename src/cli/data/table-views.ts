@@ -114,11 +114,11 @@ function parseVector(text: string): unknown {
   }
 }
 
-function cellsOf({ columns, rows }: RowTable): Cell[][] {
+function cellsOf({ columns, typedColumns, rows }: RowTable): Cell[][] {
   return rows.map((row) =>
     columns.map((name) => {
       const value = Object.hasOwn(row, name) ? row[name] : undefined
-      return typeof value === 'number' ? value : showCell(value)
+      return typeof value === 'number' ? value : showCell(value, typedColumns.includes(name))
     }),
   )
 }
