@@ -13,7 +13,7 @@ import { planOrReject } from '../../server/tables/statements/replanning.ts'
 import {
   comparedIn,
   type PlanContext,
-  type PurePlan,
+  type RowPlan,
   type ShapedStatement,
   type StatementResult,
   shardsOfPlan,
@@ -80,7 +80,7 @@ export type PreviewPlan = {
   conclude(execution: Execution): { reply: PreviewReply; summary?: StatementResult }
 }
 
-type EarlierPlan = Pick<PurePlan, 'shards' | 'operationIn'>
+type EarlierPlan = Pick<RowPlan, 'shards' | 'operationIn'>
 
 /** Checks the form of the earlier writes that a client has sent. */
 export function earlierWritesOf(

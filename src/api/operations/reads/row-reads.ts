@@ -9,7 +9,7 @@ import assert from 'node:assert/strict'
 import { PlanCache } from '../../../server/tables/catalog/plan-cache.ts'
 import { withSeed } from '../../../server/tables/reads/query-rows.ts'
 import { planAggregate, planLookup, planRowQuery } from '../../../server/tables/statements/read-statements.ts'
-import type { PlanContext, PurePlan, ResultShape } from '../../../server/tables/statements/row-plan.ts'
+import type { PlanContext, ResultShape, RowPlan } from '../../../server/tables/statements/row-plan.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { sliceRows } from '../../../state/tables/columns/gather-rows.ts'
 import { primaryKeyOf } from '../../../state/tables/columns/schema.ts'
@@ -78,7 +78,7 @@ const projections = new PlanCache<Projection>()
 
 /** A read whose option names have been checked. */
 type RowRead = { readonly [Name in 'output' | 'compared']: NonNullable<ResultShape[Name]> } & {
-  readonly planner: (call: PlanContext, table: Table) => PurePlan
+  readonly planner: (call: PlanContext, table: Table) => RowPlan
 }
 /** Returns the seed of a random sample. */
 type DrawSeed = (call: PlanContext) => number
@@ -197,7 +197,7 @@ function aggregateRead(options: AggregateQuery, drawSeed: DrawSeed): RowRead {
 function readOf(
   options: OrderedQuery,
   mayPack: MayPack,
-  plan: (call: PlanContext, table: Table, projection: Projection) => PurePlan,
+  plan: (call: PlanContext, table: Table, projection: Projection) => RowPlan,
 ): RowRead {
   let planned: Table | undefined
   let projection: Projection

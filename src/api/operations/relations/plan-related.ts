@@ -4,7 +4,7 @@
  */
 
 import { routeKeys } from '../../../server/tables/shards/shard-routing.ts'
-import type { PlanContext, PurePlan, StatementResult } from '../../../server/tables/statements/row-plan.ts'
+import type { PlanContext, RowPlan, StatementResult } from '../../../server/tables/statements/row-plan.ts'
 import type { RelatedStep } from '../../../server/views/planned-related.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { totalOrder } from '../../../state/tables/executor/relations/ranking.ts'
@@ -36,7 +36,7 @@ import { comparedOf, DEFAULT_PAGE_ROWS, projectionOf } from '../reads/row-reads.
 import { storedIds } from '../row-keys.ts'
 import { malformed, type Outer, requireList, requireObject, StepPlanner } from './plan-steps.ts'
 
-export type RelatedPlan = PurePlan & {
+export type RelatedPlan = RowPlan & {
   readonly steps: readonly RelatedStep[]
   resultOf(summary: StatementResult): RelatedResult
 }

@@ -59,6 +59,8 @@ import { type PlannedStatement, resolveStatements, statementOf } from './resolve
 import { writeByGroup } from './split-write.ts'
 
 type Ended = EndedFrame['reply']
+/** A single write that the gateway has planned ends with its output (split-write.ts). */
+type Attempted = EndedFrame | { readonly output: unknown }
 
 export async function commitFrame(
   call: Call,
@@ -67,7 +69,12 @@ export async function commitFrame(
 ): Promise<FrameResult> {
   validateCommit(request)
   const committer = new Committer(call, request)
-  const ended = await planAgain(call, (sending) => committer.attempt(sending)).finally(() => committer.end())
+  let ended: Attempted
+  try {
+    ended = await planAgain(call, (sending) => committer.attempt(sending))
+  } finally {
+    committer.end()
+  }
   if ('output' in ended) return { results: [{ kind: 'committed', outputs: [ended.output], replies: [] }] }
   const results = await resultsOf(call, committer.request, ended, recordWrite)
   if (request.members.length > 1 || request.assumed !== undefined)
@@ -134,7 +141,7 @@ class Committer {
   }
 
   /** Every attempt resolves the tables and checks the grants again. Returns null if another attempt must follow. */
-  async attempt(sending: Sending): Promise<EndedFrame | { readonly output: unknown } | null> {
+  async attempt(sending: Sending): Promise<Attempted | null> {
     const [call, { members, decode }] = [this.#call, this.request]
     const catalog = members.some(({ rows }) => rows.length > 0)
       ? await call.catalog.read()
@@ -151,7 +158,7 @@ class Committer {
     return this.#planAndRun(catalog, sending)
   }
 
-  async #planAndRun(catalog: Tables, sending: Sending): ReturnType<Committer['attempt']> {
+  async #planAndRun(catalog: Tables, sending: Sending): Promise<Attempted | null> {
     const [call, { members }] = [this.#call, this.request]
     const requests = members.flatMap(({ rows }) => rows)
     const resolved = await resolveStatements(call, catalog, requests, this.#receiptIn())
@@ -216,7 +223,10 @@ class Committer {
 
     const earlier = deferred[0] && (await fenceDirectAttempts(call, request, commands[0] as KeyCommand))
     let reply: FrameReply = earlier ? replyOfAtomic(earlier) : { kind: 'split' }
-    if (!earlier && !mustSplit) reply = await this.#send(frame, sending)
+    if (!earlier && !mustSplit)
+      reply = await (frame.shards.length > 0
+        ? call.queues.submit(frame, call, sending)
+        : this.#sendKeys(frame))
     if (reply.kind === 'split') reply = await this.#recordSplit(frame)
     if (
       reply.kind === 'keysFailed' &&
@@ -305,9 +315,8 @@ class Committer {
   }
 
   /** A frame without rows is an ordinary write of keys, and needs no queue. */
-  async #send(frame: Frame, sending: Sending): Promise<FrameReply> {
+  async #sendKeys(frame: Frame): Promise<FrameReply> {
     const [call, { position }] = [this.#call, this.request]
-    if (frame.shards.length > 0) return call.queues.submit(frame, call, sending)
     const outcomes = frame.members.map(() => ({ kind: 'done', effects: [] }) as const)
     const request = { ...keysOfCommand(frame, outcomes), shards: [], submit: position?.submit }
     // Do not send an empty commit: the group would interpret it as a fence.

@@ -25,6 +25,7 @@ export function deferredCommands(
   statements: readonly (readonly PlannedStatement[])[],
   all: readonly KeyCommand[],
 ): readonly Deferred[] {
+  if (all.length === 0) return []
   let end = 0
   return members.flatMap(({ commands: { length } }, member) => {
     const first = end

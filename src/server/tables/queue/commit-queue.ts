@@ -140,7 +140,7 @@ export class CommitQueue implements RoundOwner {
   }
 
   readonly #isSlowOn = ({ shard }: FrameShard): boolean =>
-    (this.states.executingOn(shard) as Round | null)?.isSlow === true
+    (this.states.executingOn(shard) as Round | null)?.checkSlow() === true
 
   /** The frames whose views are ready on this node share rounds. Any other may wait for a peer, and shares them only within its table. */
   #kindOf({ shards }: Frame): ByteString {

@@ -36,22 +36,24 @@ export async function confirmCommand(
   frames: readonly QueuedFrame[],
   pending: readonly { readonly shard: ByteString; readonly write: PendingWrite }[],
 ): Promise<void> {
-  const sent = onlyChecksSequences(command)
-    ? checkSequences(queue, command)
-    : sendCommand(queue.sources.router, command)
-  const [settled] = await Promise.allSettled([sent])
+  let result: AtomicResult
+  let replies: FrameReply[] | null = null
   try {
-    const result = settled.status === 'fulfilled' ? settled.value : null
-    const replies =
-      result?.kind === 'committed'
-        ? command.frames.map((one, at) => replyTo(one, command, result, frames[at]?.refusals ?? 0))
-        : null
-    const isApplied = replies?.every(({ kind }) => kind === 'applied') === true
-    for (const { shard, write } of pending) queue.states.endWrite(shard, write, isApplied)
-    queue.advance()
-    if (settled.status === 'rejected') throw settled.reason
-    if (replies !== null) for (const [at, reply] of replies.entries()) frames[at]?.reply.resolve(reply)
-    else await onRefused(queue, command, frames, settled.value)
+    try {
+      result = await (onlyChecksSequences(command)
+        ? checkSequences(queue, command)
+        : sendCommand(queue.sources.router, command))
+      const committed = result.kind === 'committed' ? result : null
+      replies =
+        committed &&
+        command.frames.map((one, at) => replyTo(one, command, committed, frames[at]?.refusals ?? 0))
+    } finally {
+      const isApplied = replies?.every(({ kind }) => kind === 'applied') === true
+      for (const { shard, write } of pending) queue.states.endWrite(shard, write, isApplied)
+      queue.advance()
+    }
+    if (replies === null) await onRefused(queue, command, frames, result)
+    else for (let at = 0; at < replies.length; at++) frames[at]?.reply.resolve(replies[at] as FrameReply)
   } catch (error) {
     const isOwn =
       error instanceof StorageError ? OWN_ERRORS.includes(error.name) : error instanceof RequestError

@@ -60,7 +60,7 @@ export type CommandOptions = {
   /** Set if a later command may follow this one before it is applied. */
   readonly id: string | undefined
   readonly newId: () => string
-  readonly reservation: Pick<WriteGuards, 'reserve' | 'ignoresReservation'>
+  readonly reservation: Pick<Guards, 'reserve' | 'ignoresReservation'>
 }
 
 type Guards = { -readonly [Name in keyof WriteGuards]: WriteGuards[Name] }

@@ -13,23 +13,30 @@
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
 import { MEMORY_COSTS, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
+import type { Timer } from '../../../env/clock.ts'
 import { randomHex } from '../../../env/random.ts'
 import { type Table, tableWithId } from '../../../state/tables/catalog/tables.ts'
-import type { MemberOutcome, RoundOutput } from '../../../state/tables/executor/execute-round.ts'
+import type { EncodedBatch } from '../../../state/tables/columns/record-batch.ts'
+import type {
+  Hold,
+  MemberOutcome,
+  RoundFrame,
+  RoundOutput,
+} from '../../../state/tables/executor/execute-round.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import type { WriteGuards } from '../../../state/tables/shard/guarded-write.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import type { ReadContext } from '../call/call.ts'
-import { isPlannedFor } from '../frames/frame.ts'
+import { type FrameShard, isPlannedFor } from '../frames/frame.ts'
 import { NO_KEYS, sendAtomic } from '../frames/send-atomic.ts'
 import { stepOf } from '../frames/shard-steps.ts'
 import { readContextOf, ShardAttempt } from '../store/shard-attempt.ts'
 import { confirmCommand, OWN_ERRORS, rejectUnlessApplied } from './confirm-command.ts'
 import { LEASE_MS_MAX, leaseFor } from './holds.ts'
 import type { QueuedFrame } from './queued-frame.ts'
-import { buildCommand, type RoundShard } from './round-command.ts'
+import { buildCommand, type CommandOptions, type ExecutedFrame, type RoundShard } from './round-command.ts'
 import type { RoundOwner } from './round-owner.ts'
-import { runRound } from './run-round.ts'
+import { type RoundRun, runRound } from './run-round.ts'
 import type { PendingWrite } from './shard-states.ts'
 
 /** These bound the time for which a shared round occupies the views' thread. */
@@ -47,20 +54,41 @@ type Shard = RoundShard & {
   readonly pending: readonly PendingWrite[]
   readonly attempt: ShardAttempt<ReadContext>
   isRead: boolean
+  /** The holds that the execution has obeyed. */
+  holds: readonly Hold[]
 }
 
 export class Round {
-  isSlow = false
   readonly #queue: RoundOwner
+  readonly #startedMs: number
   /** The frames of each command that has not been proposed. */
   #commands: QueuedFrame[][] = []
-  readonly #locked = new Set<ByteString>()
+  /** The shards that the round occupies. Each is null until a frame that uses it has passed `#admit`. */
+  readonly #shards = new Map<ByteString, Shard | null>()
+  /** The same shards, in the order of the executor's stores. */
+  readonly #stores: Shard[] = []
   #frameCount = 0
   #bytes = 0
+  #readsRows = false
+  #isSlow = false
+  #slowTimer: Timer | null = null
   #reserve: WriteGuards['reserve']
 
   constructor(queue: RoundOwner) {
     this.#queue = queue
+    this.#startedMs = queue.sources.clock.monotonicMs()
+  }
+
+  /** Call for a frame that waits for this round. If the round is not slow yet, the queue is advanced once it is. */
+  checkSlow(): boolean {
+    const { clock } = this.#queue.sources
+    const leftMs = this.#startedMs + SLOW_MS - clock.monotonicMs()
+    if (this.#isSlow || leftMs <= 0) return true
+    this.#slowTimer ??= clock.setTimer(leftMs, () => {
+      this.#isSlow = true
+      this.#queue.advance()
+    })
+    return false
   }
 
   hasSpaceFor(queued: QueuedFrame): boolean {
@@ -70,8 +98,9 @@ export class Round {
   add(queued: QueuedFrame): void {
     this.#frameCount += 1
     this.#bytes += queued.frame.bytes
-    for (const { shard } of queued.frame.shards) {
-      this.#locked.add(shard)
+    for (const { shard, reads } of queued.frame.shards) {
+      this.#readsRows ||= reads !== null
+      this.#shards.set(shard, null)
       this.#queue.states.beginExecution(shard, this)
     }
     // A command whose keys fail makes the shards refuse those after it, which then run again. A frame without keys therefore
@@ -88,119 +117,114 @@ export class Round {
   }
 
   start(): void {
-    const queue = this.#queue
-    const { clock, workingMemory } = queue.sources
-    const frames = this.#dropOutdated()
-    const [first] = frames
+    const { sources } = this.#queue
+    const first = this.#commands[0]?.[0] as QueuedFrame
+    if (first.isAlone) return first.context.lease.markAwaited(this.#run(first.context, false))
     // The frames of a shared round are small, so it needs a lease only for the rows that it fetches from other views.
-    const isShared = first?.isAlone !== true
-    const reads = frames.some(({ frame }) => frame.shards.some((one) => one.reads !== null))
-    const lease = isShared ? (reads ? workingMemory : UNLIMITED_LEASES).open(MEMORY_COSTS.peer) : null
-    const context = lease === null ? (first as QueuedFrame).context : readContextOf(queue.sources, lease)
-    const timer = reads || !isShared ? clock.setTimer(SLOW_MS, this.#onSlow) : null
-    const executed = first === undefined ? Promise.resolve() : this.#run(frames, context, isShared)
-    if (!isShared) context.lease.markAwaited(executed)
-    void executed
-      .catch((error: unknown) => this.#onExecutionFailed(error))
-      .then(() => {
-        timer?.cancel()
-        lease?.release()
-        for (const shard of this.#locked) queue.states.endExecution(shard)
-        queue.advance()
+    const lease = (this.#readsRows ? sources.workingMemory : UNLIMITED_LEASES).open(MEMORY_COSTS.peer)
+    void this.#run(readContextOf(sources, lease), true)
+  }
+
+  /** Never rejects. */
+  async #run(context: ReadContext, isShared: boolean): Promise<void> {
+    const queue = this.#queue
+    try {
+      const frames = this.#admit(context)
+      if (frames.length === 0) return
+      const read = this.#stores.filter(({ isRead }) => isRead)
+      const starving = frames.find(({ refusals }) => refusals >= OPTIMISTIC_ATTEMPTS)
+      if (starving !== undefined) await this.#reserveShards(read, starving)
+      const unknown = this.#assumeSequences(frames.some(({ isStrict }) => isStrict))
+      if (unknown.length > 0)
+        await Promise.all(unknown.map(async (one) => (one.sequence = await one.attempt.begin())))
+      const output = await runRound({
+        round: this.#describe(),
+        attempts: this.#stores.map(({ attempt }) => attempt),
+        read: read.map(({ attempt }) => attempt),
+        bytes: this.#bytes,
+        isShared,
+        reader: isShared ? queue.sources.reader : context.reader,
+        signal: context.signal,
       })
+      if (output === null) for (const { reply } of frames) reply.resolve({ kind: 'outdated' })
+      else this.#propose(output)
+    } catch (error) {
+      this.#onExecutionFailed(error)
+    } finally {
+      this.#slowTimer?.cancel()
+      if (isShared) context.lease.release()
+      for (const shard of this.#shards.keys()) queue.states.endExecution(shard)
+      queue.advance()
+    }
   }
 
-  readonly #onSlow = (): void => {
-    this.isSlow = true
-    this.#queue.advance()
-  }
-
-  /** Answers the frames that were planned for another version of a table, and returns the others. */
-  #dropOutdated(): QueuedFrame[] {
+  /** Answers the frames that were planned for another version of a table. Opens the shards of the others, and returns those frames. */
+  #admit(context: ReadContext): QueuedFrame[] {
     const { known } = this.#queue.sources.catalog
-    const kept = this.#commands.map((frames) =>
-      frames.filter(
+    const admitted: QueuedFrame[] = []
+    const commands: QueuedFrame[][] = []
+    for (const frames of this.#commands) {
+      const own = frames.filter(
         ({ frame, reply }) => isPlannedFor(known, frame) || void reply.resolve({ kind: 'outdated' }),
-      ),
-    )
-    this.#commands = kept.filter((frames) => frames.length > 0)
-    return this.#commands.flat()
+      )
+      if (own.length > 0) commands.push(own)
+      admitted.push(...own)
+    }
+    this.#commands = commands
+    for (const { frame } of admitted)
+      for (const one of frame.shards) {
+        const shard = this.#shards.get(one.shard) ?? this.#open(one, context)
+        shard.isRead ||= one.reads !== null
+      }
+    return admitted
   }
 
-  async #run(frames: readonly QueuedFrame[], context: ReadContext, isShared: boolean): Promise<void> {
-    const { sources, holds } = this.#queue
-    const shards = this.#shardsOf(frames, context)
-    const all = [...shards.values()]
-    const read = all.filter(({ isRead }) => isRead)
-    const starving = frames.find(({ refusals }) => refusals >= OPTIMISTIC_ATTEMPTS)
-    if (starving !== undefined) await this.#reserveShards(read, starving)
-    const unknown = this.#assumeSequences(
-      all,
-      frames.some(({ isStrict }) => isStrict),
-    )
-    if (unknown.length > 0)
-      await Promise.all(unknown.map(async (one) => (one.sequence = await one.attempt.begin())))
+  #open({ shard, revision }: FrameShard, context: ReadContext): Shard {
+    const { sources, states } = this.#queue
+    const [id, position] = [parseShardId(shard), this.#stores.length]
+    const table = tableWithId(sources.catalog.known, id.collection) as Table
+    const opened: Shard = {
+      shard,
+      table,
+      position,
+      revision,
+      pending: states.pendingOn(shard).filter(({ sequence }) => sequence !== null),
+      attempt: new ShardAttempt(context, table, id.number, position),
+      isRead: false,
+      holds: [],
+      sequence: null,
+      follows: undefined,
+    }
+    this.#shards.set(shard, opened)
+    this.#stores.push(opened)
+    return opened
+  }
 
-    const round = {
-      frames: this.#commands.flatMap((own, command) =>
-        own.map(({ frame, waitedMs }) => ({
+  readonly #shardOf = ({ shard }: FrameShard): Shard => this.#shards.get(shard) as Shard
+
+  /** Returns the round as the executor needs it. */
+  #describe(): RoundRun['round'] {
+    const frames: RoundFrame[] = []
+    for (let command = 0; command < this.#commands.length; command++)
+      for (const { frame, waitedMs } of this.#commands[command] as QueuedFrame[])
+        frames.push({
           members: frame.members,
-          stores: frame.shards.map(({ shard }) => (shards.get(shard) as Shard).position),
+          stores: frame.shards.map((one) => this.#shardOf(one).position),
           command,
           isOrdered: frame.kind === 'ordered',
           waitedMs: waitedMs >= LEASE_MS_MAX ? waitedMs : 0,
-        })),
-      ),
-      shards: all.map(({ shard, pending, isRead }) => ({
-        pending: isRead ? pending.flatMap(({ batches }) => batches) : [],
-        holds: holds.on(shard),
-      })),
-    }
-    const output = await runRound({
-      round,
-      attempts: all.map(({ attempt }) => attempt),
-      read: read.map(({ attempt }) => attempt),
-      bytes: this.#bytes,
-      isShared,
-      reader: isShared ? sources.reader : context.reader,
-      signal: context.signal,
-    })
-    if (output === null) for (const { reply } of frames) reply.resolve({ kind: 'outdated' })
-    else this.#propose(output, shards, round.shards)
-  }
-
-  #shardsOf(frames: readonly QueuedFrame[], context: ReadContext): ReadonlyMap<ByteString, Shard> {
-    const shards = new Map<ByteString, Shard>()
-    for (const { frame } of frames)
-      for (const { shard, reads, revision } of frame.shards) {
-        let known = shards.get(shard)
-        if (known === undefined) {
-          const [id, position] = [parseShardId(shard), shards.size]
-          const table = tableWithId(this.#queue.sources.catalog.known, id.collection) as Table
-          const attempt = new ShardAttempt(context, table, id.number, position)
-          const pending = this.#queue.states.pendingOn(shard).filter(({ sequence }) => sequence !== null)
-          known = {
-            shard,
-            table,
-            position,
-            revision,
-            pending,
-            attempt,
-            isRead: false,
-            sequence: null,
-            follows: undefined,
-          }
-          shards.set(shard, known)
-        }
-        known.isRead ||= reads !== null
-      }
-    return shards
+        })
+    const shards = this.#stores.map((one) => ({
+      pending: one.isRead ? one.pending.flatMap(({ batches }) => batches) : [],
+      holds: (one.holds = this.#queue.holds.on(one.shard)),
+    }))
+    return { frames, shards }
   }
 
   /** Sets the sequences that are known without a ReadIndex round, and returns the shards that need one. */
-  #assumeSequences(shards: readonly Shard[], isStrict: boolean): Shard[] {
+  #assumeSequences(isStrict: boolean): Shard[] {
     const { isLeader, sources } = this.#queue
-    return shards.filter((one) => {
+    return this.#stores.filter((one) => {
       const [first, last] = [one.pending[0], one.pending.at(-1)]
       if (first !== undefined && last !== undefined) {
         // The view must have every write before the pending ones, whose rows the round lays over it.
@@ -252,48 +276,40 @@ export class Round {
     }
   }
 
-  #propose(
-    output: RoundOutput,
-    shards: ReadonlyMap<ByteString, Shard>,
-    assumed: readonly { readonly holds: readonly object[] }[],
-  ): void {
+  #propose(output: RoundOutput): void {
     const { sources, states, holds, isPipelined } = this.#queue
-    const all = [...shards.values()]
     const newId = (): string => randomHex(sources.random, 8)
     let next = 0
     for (let position = 0; this.#commands.length > 0; position++, this.#commands.shift()) {
-      const planned = this.#commands[0] as QueuedFrame[]
-      const results = planned.map((queued) => ({
-        queued,
-        outcomes: output.frames[next++] as readonly MemberOutcome[],
-      }))
-      const kept = results.filter(({ queued, outcomes }) => !this.#defers(queued, outcomes, all, assumed))
-      if (kept.length === 0) continue
-      for (const {
-        queued: { frame },
-        outcomes,
-      } of kept)
-        for (const [at, { priority }] of frame.members.entries())
+      const frames: QueuedFrame[] = []
+      const executed: ExecutedFrame[] = []
+      const reservation: CommandOptions['reservation'] = this.#reserve ? { reserve: this.#reserve } : {}
+      for (const queued of this.#commands[0] as QueuedFrame[]) {
+        const outcomes = output.frames[next++] as readonly MemberOutcome[]
+        if (this.#defers(queued, outcomes)) continue
+        const { frame } = queued
+        frames.push(queued)
+        executed.push({ frame, outcomes, shards: frame.shards.map(this.#shardOf) })
+        if (queued.waitedMs >= LEASE_MS_MAX) reservation.ignoresReservation = true
+      }
+      if (frames.length === 0) continue
+      for (const { frame, outcomes } of executed)
+        for (let at = 0; at < outcomes.length; at++) {
+          const priority = frame.members[at]?.priority
           if (priority !== undefined) holds.update(priority, outcomes[at] as MemberOutcome, frame.shards)
+        }
 
       const id = isPipelined || this.#commands.length > 1 ? newId() : undefined
-      const written = new Map(
-        (output.commands[position] ?? []).map(([store, batches]) => [all[store] as Shard, batches]),
-      )
-      const pending = Array.from(written, ([{ shard, sequence, revision }, batches]) => {
-        const write = { round: this, revision, sequence, id, batches: batches.map(({ bytes }) => bytes) }
-        return { shard, write }
+      const written = new Map<RoundShard, readonly EncodedBatch[]>()
+      const pending = (output.commands[position] ?? []).map(({ 0: store, 1: batches }) => {
+        const one = this.#stores[store] as Shard
+        written.set(one, batches)
+        const { shard, revision, sequence } = one
+        return {
+          shard,
+          write: { round: this, revision, sequence, id, batches: batches.map(({ bytes }) => bytes) },
+        }
       })
-      const frames = kept.map(({ queued }) => queued)
-      const reservation = {
-        ...(this.#reserve && { reserve: this.#reserve }),
-        ...(frames.some(({ waitedMs }) => waitedMs >= LEASE_MS_MAX) && { ignoresReservation: true }),
-      }
-      const executed = kept.map(({ queued: { frame }, outcomes }) => ({
-        frame,
-        outcomes,
-        shards: frame.shards.map(({ shard }) => shards.get(shard) as Shard),
-      }))
       const command = buildCommand(executed, written, { id, newId, reservation })
       for (const { shard, write } of pending) states.addWrite(shard, write)
       void confirmCommand(this.#queue, command, frames, pending)
@@ -304,13 +320,8 @@ export class Round {
    * Repeats a frame whose only member was deferred, and returns one that could not be planned to its gateway. The client sends the
    * deferred members of a larger frame again itself.
    */
-  #defers(
-    queued: QueuedFrame,
-    [outcome, ...others]: readonly MemberOutcome[],
-    shards: readonly Shard[],
-    assumed: readonly { readonly holds: readonly object[] }[],
-  ): boolean {
-    if (outcome !== undefined && (outcome.kind !== 'deferred' || others.length > 0)) return false
+  #defers(queued: QueuedFrame, { 0: outcome, length }: readonly MemberOutcome[]): boolean {
+    if (outcome !== undefined && (outcome.kind !== 'deferred' || length > 1)) return false
     const queue = this.#queue
     if (outcome === undefined || outcome.reason === 'keyTaken') queued.reply.resolve({ kind: 'outdated' })
     else if (outcome.reason === 'declined') {
@@ -321,9 +332,7 @@ export class Round {
     }
     // A hold that has ended during the round would not wake the frame.
     else if (
-      shards.every(({ shard }, at) =>
-        assumed[at]?.holds.every((hold) => (queue.holds.on(shard) as readonly object[]).includes(hold)),
-      )
+      this.#stores.every(({ shard, holds }) => holds.every((hold) => queue.holds.on(shard).includes(hold)))
     )
       queue.repeatAfterHold(queued)
     else queue.repeat([queued])

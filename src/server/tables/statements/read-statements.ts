@@ -14,11 +14,11 @@ import { gatherBlock } from '../../../state/tables/values/row-block.ts'
 import type { Aggregation } from '../../../state/tables/view/group-table.ts'
 import { requireLoaded } from '../reads/read-rows.ts'
 import { routeValues, valuesOfFilter } from '../shards/shard-routing.ts'
-import { mergeEffects, type PurePlan } from './row-plan.ts'
+import { mergeEffects, type RowPlan } from './row-plan.ts'
 import { type RowsNamed, resolveSelection, rowFilterOf, selectionIn } from './select-rows.ts'
 
 /** Plans a read by primary key. If `output` is null, it reads only the keys, for a count. */
-export function planLookup(table: Table, ids: RowsNamed, output: OutputFields | null): PurePlan {
+export function planLookup(table: Table, ids: RowsNamed, output: OutputFields | null): RowPlan {
   const selected = resolveSelection(table, ids)
   const fields = withKeyField(tableLayoutOf(table), output?.fields ?? [])
   return {
@@ -39,7 +39,7 @@ export function planLookup(table: Table, ids: RowsNamed, output: OutputFields | 
  * Plans a query, or a count if `output` is null. A filter that takes a sample must already have its seed (`withSeed`).
  * `skip` takes the place of an offset that is too large for the shards to return its rows.
  */
-export function planRowQuery(table: Table, request: QueryRequest, skip = 0): PurePlan {
+export function planRowQuery(table: Table, request: QueryRequest, skip = 0): RowPlan {
   const { output, offset, after } = request
   const { shards, shardValues } = routeValues(table, valuesOfFilter(table.schema, request.filter))
   const orderBy = output === null || request.orderBy.length === 0 ? undefined : request.orderBy
@@ -70,7 +70,7 @@ export function planRowQuery(table: Table, request: QueryRequest, skip = 0): Pur
 }
 
 /** Plans an aggregate that must see its transaction's writes. The views compute any other aggregate without a plan. */
-export function planAggregate(table: Table, filter: Filter, aggregation: Aggregation): PurePlan {
+export function planAggregate(table: Table, filter: Filter, aggregation: Aggregation): RowPlan {
   return {
     ...routeValues(table, valuesOfFilter(table.schema, filter)),
     operationIn({ draft, table: current }) {

@@ -101,7 +101,6 @@ export type PlanContext = {
   /** Absent on the views' thread, which therefore cannot check the constraints that a handle declares. */
   readonly catalog?: Pick<Call['catalog'], 'known'>
 }
-export type PurePlan = RowPlan
 
 /** How a client sees the result of a statement. */
 export type ResultShape = {
