@@ -1,5 +1,5 @@
 /**
- * Applies one planned statement to its shards. The shards in one Raft group form one frame, and are written atomically. A write
+ * Applies a single write that the gateway has planned to its shards. The shards in one Raft group form one frame, and are written atomically. A write
  * that spans groups has a frame for each, and is atomic only within each of them.
  *
  * Failure model: no row was written unless the error is `outcomeUnknown` or `partlyWritten`.
@@ -42,7 +42,7 @@ type Part = {
 }
 
 /**
- * Applies a single write that the gateway has planned, and returns its output. Returns null if a restore has replaced its table
+ * Returns the output of the write. Returns null if a restore has replaced its table
  * before any row was written, so that the caller can resolve the name again.
  */
 export async function writeByGroup(
