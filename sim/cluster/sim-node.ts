@@ -248,15 +248,7 @@ export class SimNode {
       if (isPresent() && isBug(cause)) this.#report(new Error(`${this.host} hit a bug`, { cause }))
     }
     const logger = watchLogger(this.#world.log.logger(this.host), checkError)
-    this.views =
-      this.#indexes?.views(clock, random.fork('indexes'), logger) ??
-      createLocalViews(
-        null,
-        Object.assign(new ViewHost(), {
-          planner: READ_PLANNER,
-          lastViewId: random.fork('view IDs').u32() * 2 ** 20,
-        }),
-      )
+    this.views = this.#indexes?.views(clock, random.fork('indexes'), logger) ?? viewsWithoutIndexes(random)
     this.#lostListeners = []
     this.views.onLost = (listener) => void this.#lostListeners.push(listener)
     const engineSpace = this.#world.capacityBytes === null ? null : new SimEngineSpace(this.#disk)
@@ -529,4 +521,9 @@ function backupWorld({ bucket, archiveBucket }: SimNodeWorld, watch: CallWatch):
     return directory === undefined ? store : subStore(store, directory)
   }
   return { backups: { stores: { open }, compression: SYNC_COMPRESSION } }
+}
+
+function viewsWithoutIndexes(random: SimRandom): TableViews {
+  const lastViewId = random.fork('view IDs').u32() * 2 ** 20
+  return createLocalViews(null, Object.assign(new ViewHost(), { planner: READ_PLANNER, lastViewId }))
 }
