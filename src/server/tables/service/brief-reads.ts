@@ -26,11 +26,11 @@ export type BriefRead = {
    * Resolves the table of the read at `position` in the batch, and starts its accounting. Throws unless the caller has the privileges
    * of `methods`.
    */
-  authorize(
+  readonly authorize: (
     position: number,
     methods: readonly string[],
     target: OfTable,
-  ): { table: Table; tracked: TrackedCall }
+  ) => { table: Table; tracked: TrackedCall }
 }
 
 export const NOT_BRIEF: Error = new Error('the read must be sent alone')
