@@ -166,3 +166,9 @@ test('a refusal keeps its reason, and has the bytes of release 0.12.0 before it'
   assert.equal(released.byteString(), 'the schema of the collection changed during the call')
   assert.deepEqual(readReply(new ByteReader(bytes.subarray(0, -released.remaining))), refusal)
 })
+
+test('a request without a choice has none after a round trip', () => {
+  const writer = new ByteWriter()
+  writeRequest({ kind: 'deleted', first: 1, next: 2 }, writer)
+  assert.equal('choice' in readRequest(new ByteReader(writer.takeBytes())), false)
+})

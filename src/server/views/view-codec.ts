@@ -62,17 +62,19 @@ export function writeRequest(request: ViewRequest, writer: ByteWriter): void {
 }
 
 export function readRequest(reader: ByteReader): ViewRequest {
-  const { isDefaultExpansion, ...plain } = readJson(reader, isRequest) as ViewRequest & {
+  const { isDefaultExpansion, choice, ...plain } = readJson(reader, isRequest) as ViewRequest & {
     readonly isDefaultExpansion?: true
-    readonly choice: Omit<RowChoice, 'values'> & { readonly values: readonly (readonly [string, never])[] }
+    readonly choice: Partial<Omit<RowChoice, 'values'>> & {
+      readonly values: readonly (readonly [string, never])[]
+    }
   }
-  const choice = { ...plain.choice, values: new Map(plain.choice.values) }
   const queries = new Uint8Array(reader.bytes())
   const { columns } = readRows(reader)
   return {
     ...plain,
     ...(isDefaultExpansion && { expansion: null }),
-    choice,
+    // The encoding of a request without a choice, such as a read by key, has one with only `values`.
+    ...(choice.expression !== undefined && { choice: { ...choice, values: new Map(choice.values) } }),
     queries,
     keys: columns.get(KEYS_FIELD),
   } as unknown as ViewRequest
