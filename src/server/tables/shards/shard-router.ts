@@ -181,9 +181,13 @@ export class ShardRouter {
   #ownerOf(slots: readonly number[]): GroupId | 'several' | null {
     const catalog = this.#world.catalog()
     if (catalog === null) return null
-    const [owner = null, ...others] = new Set(slots.map((slot) => groupOfSlot(catalog, slot)))
-    if (others.length === 0) return owner
-    return owner === null || others.includes(null) ? null : 'several'
+    let owner: GroupId | 'several' | null = null
+    for (const slot of slots) {
+      const group = groupOfSlot(catalog, slot)
+      if (group === null) return null
+      owner = owner === null || owner === group ? group : 'several'
+    }
+    return owner
   }
 
   /** Reads a shard's head on a sole voter without a ReadIndex round. Null: the read takes the general path. */
