@@ -134,6 +134,7 @@ const areParts = objectWith({
   aliases: optional(areNames),
   keyMin: optional(integerBetween(0, AUTO_ID_MIN_LIMIT)),
 })
+const areNamedColumns = listOf(objectWith({ name: isString }))
 const areBulkOptions = objectWith({ partition: isString, keys: oneOf(['reserved', 'new', 'any']) })
 
 function isInt64Text(value: unknown): boolean {
@@ -230,7 +231,7 @@ async function writeColumns(
   rows: BulkRows,
   options: BulkOptions,
 ): Promise<Duplicate | null> {
-  if (!areBulkOptions(options) || !isCount(rows?.count) || !Array.isArray(rows.columns))
+  if (!areBulkOptions(options) || !isCount(rows?.count) || !areNamedColumns(rows.columns))
     throw invalidArgument('writeColumns takes the count and the columns of its rows, and its options')
   const source: RowSource = (schema, rules) => rowsOfBulk(schema, rows, rules)
   const planner = upsertRows(source, {

@@ -215,6 +215,8 @@ async function checkMalformed(port: number): Promise<void> {
 /** Every way to replace one argument, or one member of an argument, with `odd`. */
 function replacements(value: unknown, odd: unknown): unknown[] {
   if (typeof value !== 'object' || value === null) return []
+  // A typed array can hold only values of its own type, so any other replaces it as a whole.
+  if (ArrayBuffer.isView(value) && typeof odd !== typeof Object.values(value)[0]) return []
   return Object.entries(value).flatMap(([name, member]) =>
     [odd, ...replacements(member, odd)].map((replaced) =>
       Object.assign(structuredClone(value), { [name]: replaced }),
