@@ -446,7 +446,7 @@ describe('a drop after a backfill', () => {
     const { name, deploy, pass, drop, counts } = await setUp()
     await assert.rejects(deploy(pass(taxed), drop('price')), {
       message: /has no where/,
-      hint: /newField: null/,
+      hint: /newField: isNull\(\)/,
     })
     await db.migrate([
       { name, run: pass(taxed) },
