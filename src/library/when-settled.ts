@@ -2,12 +2,12 @@
 
 export type MaybePromise<Value> = Value | Promise<Value>
 
-/** Passes a value to `next` at once, or the result of a promise when that resolves. */
+/** Passes a value to `use` at once, or the result of a promise when that resolves. */
 export function andThen<Value, Result>(
   value: MaybePromise<Value>,
-  next: (value: Value) => MaybePromise<Result>,
+  use: (value: Value) => MaybePromise<Result>,
 ): MaybePromise<Result> {
-  return value instanceof Promise ? value.then(next) : next(value)
+  return value instanceof Promise ? value.then(use) : use(value)
 }
 
 /** Like `Promise.try`, except that it returns the promise of `call` itself. */
