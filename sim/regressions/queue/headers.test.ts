@@ -159,6 +159,8 @@ scenario('malformed bytes and headers fail alone', async ({ db, send, values }, 
   for (const header of [[], ['own'], ['own', 99], [7, UPDATE], ['own', UPDATE, 'own', UPDATE]])
     assert.equal(await send('change', bytes, header), 'parameterInvalid', JSON.stringify(header))
   assert.equal(await send('change', bytes.padEnd(64 * 1024 + 1), ['own', UPDATE]), 'parameterInvalid')
+  const long = Array.from({ length: 100 }, () => ['own', UPDATE]).flat()
+  assert.equal(await send('commit', [], [], encodeIfPlain([update('own')]), long), 'parameterInvalid')
   const results = await inOneRound(
     t,
     () => send('change', bytes.slice(0, -1), ['own', UPDATE]),

@@ -48,6 +48,8 @@ const KINDS = { change: 'write', commit: 'commit', transact: 'transaction' } as 
 const NO_KEYS = { checks: [], commands: [] }
 /** Almost every encoded value takes at least this many bytes. */
 const VALUE_BYTES_MIN = 5
+/** Every encoded statement is longer. That bounds the entries of a header, which the views search for each statement. */
+const STATEMENT_BYTES_MIN = 16
 
 export function commitOperations(context: OperationContext): CommitOperations {
   return {
@@ -107,13 +109,14 @@ function hasHeader(member: SentMember): boolean {
 /** Returns a request without a planner for each entry of the member's header. */
 function rowsOfHeader(caller: ServiceClient, member: SentMember): RowRequest[] {
   const rows: RowRequest[] = []
-  if (bytesOf(member) === null) return rows
+  const bytes = bytesOf(member)
+  if (bytes === null) return rows
   const header = member.at(-1) as MemberHeader
-  const entriesMax = member[0] === 'change' ? 1 : STATEMENTS_MAX
+  const entriesMax = member[0] === 'change' ? 1 : bytes.length / STATEMENT_BYTES_MIN
   for (let at = 0; at === 0 || at < header.length; at += 2) {
     const access = header[at + 1]
     const method = isCount(access) ? STATEMENT_METHODS[Math.floor(access / 2)] : undefined
-    if (method === undefined || rows.length === entriesMax)
+    if (method === undefined || rows.length >= entriesMax)
       throw invalidArgument('the header of a member is malformed')
     const { database, name } = caller.targetOf(method, header[at])
     rows.push({ database, name, method, revealsRows: (access as number) % 2 === 1 })
