@@ -257,19 +257,21 @@ test('a generated key does not overwrite a key that an earlier frame of its roun
     )
   }))
 
+// The views plan an insert that checks for conflicts, and the gateway plans one that reads no rows.
 for (const [stage, point] of [
   ['a frame', [CommitQueues.prototype, 'submit']],
   ['a command', [ShardRouter.prototype, 'ask', /keyField/]],
 ] as const)
-  test(`${stage} that was planned before a reference existed is planned again`, (t) =>
-    runConnected(SINGLE, async (scenario) => {
-      const { other, b } = await prepare(scenario)
-      await b.delete([1])
-      intercept(t, point, (proceed) =>
-        other.tables.addReference('b', { from: 'n', table: 'a' }).then(proceed),
-      )
-      await assert.rejects(b.insert([{ id: 2, n: 7 }]), { code: 'foreignKeyViolation' })
-    }))
+  for (const onConflict of ['error', 'replace'] as const)
+    test(`${stage} that was planned before a reference existed is planned again (${onConflict})`, (t) =>
+      runConnected(SINGLE, async (scenario) => {
+        const { other, b } = await prepare(scenario)
+        await b.delete([1])
+        intercept(t, point, (proceed) =>
+          other.tables.addReference('b', { from: 'n', table: 'a' }).then(proceed),
+        )
+        await assert.rejects(b.insert([{ id: 2, n: 7 }], { onConflict }), { code: 'foreignKeyViolation' })
+      }))
 
 test('a frame that was planned before a field existed keeps the values of that field', (t) =>
   runConnected(SINGLE, async (scenario) => {
