@@ -8,6 +8,7 @@
  */
 
 import assert from 'node:assert/strict'
+import { CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
 import { programStatementOf, type RowPlan } from '../../server/tables/statements/row-plan.ts'
 import type { PlannedShard } from '../../server/tables/store/shard-attempt.ts'
 import { isLinked } from '../../state/tables/catalog/references.ts'
@@ -20,7 +21,11 @@ import { accessOf } from '../write-arguments.ts'
 import { requestsOfMember } from './transaction-statements.ts'
 import { BY_NAME } from './write-operations.ts'
 
-const NO_NODE = { random: { u32: (): never => assert.fail('only the gateway draws the seed of a sample') } }
+const NO_NODE = {
+  random: { u32: (): never => assert.fail('only the gateway draws the seed of a sample') },
+  // Only the gateway knows the cluster version, so it must plan a statement that needs a later one than this.
+  clusterVersion: (): number => CLUSTER_VERSION_MIN,
+}
 
 /** `shards` are those of the member's frame. */
 export function planEncoded({ goal, encoded }: Member, shards: readonly PlannedShard[]): Member | null {

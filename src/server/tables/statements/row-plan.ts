@@ -96,7 +96,7 @@ export type Planner = (call: PlanContext, table: Table, related?: readonly Table
 /** What planning uses of its call. The views' thread can supply it too. */
 export type PlanContext = {
   readonly random: Pick<Call['random'], 'u32'>
-  /** Absent on the views' thread, whose plans never reach another node. */
+  /** Absent for a forwarded read, whose plan never reaches another node. */
   readonly clusterVersion?: Call['clusterVersion']
   /** Absent on the views' thread, which therefore cannot check the constraints that a handle declares. */
   readonly catalog?: Pick<Call['catalog'], 'known'>
