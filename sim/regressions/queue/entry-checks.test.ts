@@ -273,17 +273,27 @@ for (const [stage, point] of [
         await assert.rejects(b.insert([{ id: 2, n: 7 }], { onConflict }), { code: 'foreignKeyViolation' })
       }))
 
-test('a frame that was planned before a field existed keeps the values of that field', (t) =>
-  runConnected(SINGLE, async (scenario) => {
-    const { db, other, a } = await prepare(scenario)
-    intercept(t, [CommitQueues.prototype, 'submit'], async (submit) => {
-      const wider = await other.tables.create('a', { schema: { n: 'integer', note: 'string?' } })
-      await wider.update([1], { note: 'set' })
-      return submit()
-    })
-    await a.upsert([{ id: 1, n: 2 }])
-    assert.deepEqual(await db.tables.get('a').get([1]), [{ id: 1, n: 2, note: 'set' }])
-  }))
+for (const planner of ['views', 'gateway'])
+  test(`a frame that was planned before a field existed keeps the values of that field (${planner})`, (t) =>
+    runConnected(SINGLE, async (scenario) => {
+      const { db, other, a } = await prepare(scenario)
+      // Only the gateway can generate keys, so it plans a commit that inserts here.
+      const log = await db.tables.create('log', { ...COUNTERS, id: 'auto' })
+      intercept(t, [CommitQueues.prototype, 'submit'], async (submit) => {
+        const wider = await other.tables.create('a', { schema: { n: 'integer', note: 'string?' } })
+        await wider.update([1], { note: 'set' })
+        return submit()
+      })
+      const rows = [{ id: 1, n: 2 }]
+      await (planner === 'views'
+        ? a.upsert(rows)
+        : db
+            .atomic()
+            .insertRows(log, [{ n: 0 }])
+            .upsertRows(a, rows)
+            .commit())
+      assert.deepEqual(await db.tables.get('a').get([1]), [{ id: 1, n: 2, note: 'set' }])
+    }))
 
 test('a member that is stale, violates a constraint or has thrown leaves no row and runs no command', (t) =>
   runConnected(SINGLE, async ({ connect }) => {
