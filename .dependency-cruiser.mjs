@@ -103,6 +103,7 @@ const ORDERED_FOLDERS = {
     'statements',
     'queue',
     'commits',
+    'procedures',
     'compaction',
     'definitions',
     'service',

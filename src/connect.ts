@@ -1,5 +1,7 @@
 /** `holdfast/connect`: the library without `open()`. It imports no server code and locates no file, so it can be bundled. */
+
 import type { ConnectOptions, Database } from './api/api.ts'
+import type { AnyModule } from './api/procedure-types.ts'
 
 export type {
   Aggregate,
@@ -102,6 +104,14 @@ export {
   startsWith,
 } from './api/operators.ts'
 export type {
+  Procedure,
+  ProcedureCallOptions,
+  ProcedureOptions,
+  Procedures,
+  ProcedureTables,
+  ProcedureTransaction,
+} from './api/procedure-types.ts'
+export type {
   BatchOptions,
   BatchProgress,
   Job,
@@ -166,6 +176,7 @@ export type {
   UpsertUpdate,
   WriteOptions,
 } from './api/write-types.ts'
+export { procedure } from './library/procedures/procedure.ts'
 export type {
   GarbageReport,
   RestoreInfo,
@@ -185,7 +196,10 @@ export type {
  * @throws `parameterInvalid` for a bad URL or option; `WRONGPASS` for wrong credentials; `deadlineExceeded` if no host
  * answers.
  */
-export async function connect(url: string, options: ConnectOptions = {}): Promise<Database> {
+export async function connect<Module = AnyModule>(
+  url: string,
+  options: ConnectOptions = {},
+): Promise<Database<Module>> {
   const { connectDatabase } = await import('./library/remote/connect.ts')
   return connectDatabase(url, options)
 }

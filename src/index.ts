@@ -10,6 +10,7 @@
 
 import type { Database, OpenOptions } from './api/api.ts'
 import { HoldfastError } from './api/holdfast-error.ts'
+import type { AnyModule } from './api/procedure-types.ts'
 import { guardExit, nativeCall } from './env-node/exit-gate.ts'
 import { openDatabase } from './library/database.ts'
 import { findPlatformProblem } from './runtime/platform-check.js'
@@ -29,7 +30,7 @@ guardExit()
  * @throws `dataDirectoryInUse` if another process has the directory without `shared`, or if it is open with other options;
  * `invalidConfiguration` for a bad setting; `unsupportedPlatform` if the native addons cannot run here.
  */
-export async function open(options: OpenOptions): Promise<Database> {
+export async function open<Module = AnyModule>(options: OpenOptions): Promise<Database<Module>> {
   const problem = nativeCall(findPlatformProblem)
   if (problem !== null) throw new HoldfastError({ code: 'unsupportedPlatform', message: problem })
   return openDatabase(options)

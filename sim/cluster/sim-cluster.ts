@@ -25,6 +25,8 @@ export type SimClusterOptions = {
   readonly remembersFrames?: boolean
   /** Whether collection searches use vector indexes (sim-indexes.ts); false when absent. */
   readonly hasIndexes?: boolean
+  /** The procedure module of the nodes: an object whose properties are results of `procedure()` (sim-procedures.ts). */
+  readonly procedures?: object
   /** The size of each host's disk, which its engines share; unlimited when absent. */
   readonly capacityBytes?: (host: string) => number
   /** The object store for the nodes' backups. */
@@ -73,6 +75,7 @@ export function createSimCluster(options: SimClusterOptions): SimCluster {
     engineLatencyMs: options.engineLatencyMs ?? ((source: SimRandom) => source.next() * 0.5),
     remembersFrames: options.remembersFrames ?? true,
     hasIndexes: options.hasIndexes ?? false,
+    procedures: options.procedures,
     capacityBytes: options.capacityBytes ?? null,
     bucket: options.bucket ?? null,
     archiveBucket: options.archiveBucket?.(scheduler) ?? null,

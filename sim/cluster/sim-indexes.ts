@@ -74,7 +74,11 @@ export class SimIndexes {
   }
 
   /** Creates the views of a new process. They are polled until its clock stops. */
-  views(clock: Clock, random: SimRandom, logger: Logger): TableViews {
+  views(
+    clock: Clock,
+    random: SimRandom,
+    logger: Logger,
+  ): { readonly views: TableViews; readonly host: ViewHost } {
     const indexes = new SegmentIndexes(this.#folder(clock, random), logger, BUILD_THRESHOLDS)
     const files = new SpillFiles(
       faultySpillFiles(random.fork('vector files')),
@@ -101,7 +105,7 @@ export class SimIndexes {
       })
     }
     poll()
-    return createLocalViews(indexes, host)
+    return { views: createLocalViews(indexes, host), host }
   }
 
   /** The storage of a new process, which copies even the smallest files. */

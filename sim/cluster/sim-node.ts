@@ -13,6 +13,7 @@ import type { Clock } from '../../src/env/clock.ts'
 import { sleep } from '../../src/env/clock.ts'
 import type { DiskOperation } from '../../src/env/disk.ts'
 import { EngineFault, type EngineStore } from '../../src/env/engine.ts'
+import type { Logger } from '../../src/env/logger.ts'
 import type { Address } from '../../src/env/network.ts'
 import type { ObjectStore } from '../../src/env/object-store.ts'
 import { createRaft } from '../../src/raft/create-raft.ts'
@@ -44,6 +45,7 @@ import { eventTag, type Scheduler } from '../world/scheduler.ts'
 import { machinesOfRelease, NEWEST_RELEASE } from './releases.ts'
 import { SimIndexes } from './sim-indexes.ts'
 import { SimLua } from './sim-lua.ts'
+import { addProcedures } from './sim-procedures.ts'
 import { slowEngineStore } from './slow-engine.ts'
 import { watchRaft } from './watched-raft.ts'
 import {
@@ -81,6 +83,7 @@ export type SimNodeWorld = {
   /** Whether sent frames are recorded, so that faults can replay them: see network-frames.ts. */
   readonly remembersFrames: boolean
   readonly hasIndexes: boolean
+  readonly procedures: object | undefined
   /** Null: disks are unlimited, and engines take no space. */
   readonly capacityBytes: ((host: string) => number) | null
   /** The object store for backups. Null disables them. */
@@ -110,6 +113,8 @@ export class SimNode {
   #running: RunningNode | null = null
   /** The collection views of the current or last process. */
   views: TableViews = createLocalViews()
+  /** Replaces the cluster's procedure module from the node's next start on. False gives it none. */
+  procedures: object | false | undefined
   #lostListeners: ((cause: unknown) => void)[] = []
   #watched: Watched[] = []
   #incarnation = 0
@@ -248,9 +253,7 @@ export class SimNode {
       if (isPresent() && isBug(cause)) this.#report(new Error(`${this.host} hit a bug`, { cause }))
     }
     const logger = watchLogger(this.#world.log.logger(this.host), checkError)
-    this.views = this.#indexes?.views(clock, random.fork('indexes'), logger) ?? viewsWithoutIndexes(random)
-    this.#lostListeners = []
-    this.views.onLost = (listener) => void this.#lostListeners.push(listener)
+    this.#startViews(clock, random, logger)
     const engineSpace = this.#world.capacityBytes === null ? null : new SimEngineSpace(this.#disk)
     const engines = this.#checkedEngines(engineSpace)
     const network = this.frames.wrap(this.#world.network.attach(this.host, clock))
@@ -289,6 +292,21 @@ export class SimNode {
         if (isPresent()) this.startFailure = error instanceof Error ? error : new Error(String(error))
       },
     )
+  }
+
+  #startViews(clock: SimClock, random: SimRandom, logger: Logger): void {
+    const indexed = this.#indexes?.views(clock, random.fork('indexes'), logger)
+    const host =
+      indexed?.host ??
+      Object.assign(new ViewHost(), {
+        planner: READ_PLANNER,
+        lastViewId: random.fork('view IDs').u32() * 2 ** 20,
+      })
+    this.views = indexed?.views ?? createLocalViews(null, host)
+    const procedures = this.procedures ?? this.#world.procedures
+    if (procedures) addProcedures(this.views, host, procedures, clock, random.fork('procedures'))
+    this.#lostListeners = []
+    this.views.onLost = (listener) => void this.#lostListeners.push(listener)
   }
 
   /** Kills the process. With `losesPower`, unsynced writes are lost too. */
@@ -521,9 +539,4 @@ function backupWorld({ bucket, archiveBucket }: SimNodeWorld, watch: CallWatch):
     return directory === undefined ? store : subStore(store, directory)
   }
   return { backups: { stores: { open }, compression: SYNC_COMPRESSION } }
-}
-
-function viewsWithoutIndexes(random: SimRandom): TableViews {
-  const lastViewId = random.fork('view IDs').u32() * 2 ** 20
-  return createLocalViews(null, Object.assign(new ViewHost(), { planner: READ_PLANNER, lastViewId }))
 }

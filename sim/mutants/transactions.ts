@@ -98,8 +98,8 @@ export const TRANSACTION_MUTANTS: readonly Mutant[] = [
     'transactions-unique-unprobed',
     'a write looks its unique values up in the stored rows',
     'src/state/tables/executor/unique-rows.ts',
-    '(yield* storedRivals(draft, rows, rule)).concat(rows)',
-    '(yield* storedRivals(draft, rows, rule), rows)',
+    'requireDistinct(table, rivals.concat(rows), rule)',
+    'requireDistinct(table, rows, rule)',
   ),
   scripted(
     'transactions-unique-unwatched',

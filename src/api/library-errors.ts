@@ -57,6 +57,14 @@ export const LIBRARY_ERRORS: Readonly<Record<string, Explanation>> = {
     'An argument or the result exceeds a limit.',
     'Split the call, or read the rows with page() or scan().',
   ],
+  procedureFailed: [
+    'The node has stopped a procedure that broke a limit, or that awaited something other than tx. Nothing was written.',
+    'Correct the procedure as the message says.',
+  ],
+  procedureNotFound: [
+    'The node that received the call, or the one that leads its tables, has no such procedure.',
+    'Start every node with the option procedures, and with the same module.',
+  ],
   partitionNotFound: ['The partition does not exist.', 'Check its name.'],
   partitionNotLoaded: ['A Milvus client has released the partition.', 'Load the table or the partition.'],
   permissionDenied: [

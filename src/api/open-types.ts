@@ -8,8 +8,8 @@ export type OpenOptions = {
   readonly dataDir: string
   /**
    * Lets several processes or threads of one user on one host open the directory. One of them runs the node, and another
-   * takes over when it closes the database or dies. All must pass this option, and the same `listen`, `password` and
-   * `settings`. It has no effect on `:memory:`.
+   * takes over when it closes the database or dies. All must pass this option, and the same `listen`, `password`,
+   * `procedures` and `settings`. It has no effect on `:memory:`.
    */
   readonly shared?: boolean | undefined
   /**
@@ -27,6 +27,8 @@ export type OpenOptions = {
   }
   /** The password that Redis and Milvus clients must present. The library's own calls do not need it. */
   readonly password?: string | undefined
+  /** The path or `file:` URL of the module that exports the procedures. The node imports it on a thread of its own. */
+  readonly procedures?: string | URL | undefined
   /** Server options for limits, backups, scrubbing, alerts and client TLS, for example `{ 'max-memory': '512MiB' }`. */
   readonly settings?: Readonly<Record<string, string | number | boolean | undefined>>
   /**

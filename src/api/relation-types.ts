@@ -88,7 +88,7 @@ type CheckedLink<T, K, L> = 'onDelete' extends keyof L
     : 'from and to must have the same types'
 
 /** Puts a message in place of each invalid relation, which the compiler then prints. */
-type Checked<T, R> = {
+export type CheckedRelations<T, R> = {
   readonly [K in keyof R]: K extends keyof T
     ? {
         readonly [Name in keyof R[K]]: Name extends FieldAt<T, K> | 'and' | 'or' | 'not' | '_count'
@@ -112,7 +112,7 @@ export interface DeclaresRelations {
    */
   relate<T extends Readonly<Record<string, { readonly name: string }>>, const R extends Relations<T>>(
     tables: T,
-    relations: R & NoInfer<Checked<T, R>>,
+    relations: R & NoInfer<CheckedRelations<T, R>>,
   ): { readonly [K in keyof T]: RelatedTable<T, R, K> }
 }
 

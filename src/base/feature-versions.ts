@@ -101,4 +101,6 @@ export const FEATURE_VERSIONS = {
   filterTrees: 13,
   /** QLIST lists the leases of a queue, so that a node without a volume can return its running jobs at a handover. */
   leaseListing: 13,
+  /** The frames of procedure calls, which a gateway forwards to the leader. */
+  procedures: 13,
 } as const

@@ -8,10 +8,16 @@
  * if it uses an asynchronous addon, until it has ended itself between two callbacks (`exitWithAncestors`).
  *
  * Failure model: a thread that is terminated from outside, or runs out of heap, runs no `exit` listener. It does not protect its
- * descendants, and it may never leave its ancestors' gates, so every wait has a timeout.
+ * descendants, unless `startGuarded` has started it, and it may never leave its ancestors' gates, so every wait has a timeout.
  */
 import assert from 'node:assert/strict'
-import { getEnvironmentData, isMainThread, setEnvironmentData, threadId } from 'node:worker_threads'
+import {
+  getEnvironmentData,
+  isMainThread,
+  setEnvironmentData,
+  threadId,
+  type Worker,
+} from 'node:worker_threads'
 
 /**
  * The key under which worker threads inherit the gates. Several copies of the package may share a process, so change the key
@@ -29,13 +35,19 @@ const THREADS_TIMEOUT_MS = 3_000
 
 type Gate = { readonly owner: number; readonly cells: Int32Array<SharedArrayBuffer> }
 
+export type GuardedWorker = {
+  readonly worker: Worker
+  /** Terminates the worker once neither it nor a descendant is in a `nativeCall`. */
+  readonly terminate: () => Promise<unknown>
+}
+
 const ancestors = readGates().flatMap(({ owner, cells }) => (owner === threadId ? [] : [cells]))
 
 /** Call this before starting a worker that uses an addon, itself or through workers of its own. Idempotent. */
 export function guardExit(): void {
   const gates = readGates()
   if (gates.some(({ owner }) => owner === threadId)) return
-  const cells = new Int32Array(new SharedArrayBuffer(3 * Int32Array.BYTES_PER_ELEMENT))
+  const cells = createCells()
   setEnvironmentData(GATES_KEY, [...gates, { owner: threadId, cells }])
   process.on('exit', () => {
     Atomics.store(cells, CLOSED, 1)
@@ -43,6 +55,26 @@ export function guardExit(): void {
     waitUntilZero(cells, THREADS, THREADS_TIMEOUT_MS)
     waitUntilZero(cells, CALLS, CALLS_TIMEOUT_MS)
   })
+}
+
+/** Starts a worker with a gate of its own, so that this thread can terminate it safely. */
+export function startGuarded(start: () => Worker): GuardedWorker {
+  guardExit()
+  const [gates, cells] = [readGates(), createCells()]
+  setEnvironmentData(GATES_KEY, [...gates, { owner: threadId, cells }])
+  let worker: Worker
+  try {
+    worker = start()
+  } finally {
+    setEnvironmentData(GATES_KEY, gates)
+  }
+  const terminate = async (): Promise<unknown> => {
+    Atomics.store(cells, CLOSED, 1)
+    for (let count = Atomics.load(cells, CALLS); count > 0; count = Atomics.load(cells, CALLS))
+      if ((await Atomics.waitAsync(cells, CALLS, count, CALLS_TIMEOUT_MS).value) === 'timed-out') break
+    return worker.terminate()
+  }
+  return { worker, terminate }
 }
 
 /** Runs a synchronous call into an addon. If an ancestor is exiting, this blocks until the thread is terminated. Do not nest. */
@@ -78,6 +110,10 @@ export function exitWithAncestors(): void {
  */
 export function exitIfAncestorExits(): void {
   if (ancestors.some(isClosed)) process.exit()
+}
+
+function createCells(): Gate['cells'] {
+  return new Int32Array(new SharedArrayBuffer(3 * Int32Array.BYTES_PER_ELEMENT))
 }
 
 function readGates(): readonly Gate[] {

@@ -1,15 +1,24 @@
 /** The options of `open()` that configure the node, on which all handles of a database must agree. */
 import type { OpenOptions } from '../api/api.ts'
 
-export type NodeOptions = Omit<OpenOptions, 'onLog' | 'maxWaitMs'> & {
+export type NodeOptions = Omit<OpenOptions, 'onLog' | 'maxWaitMs' | 'procedures'> & {
+  /** An absolute path. */
+  readonly procedures?: string | undefined
   readonly isTemporary?: boolean
 }
 
 /** Flattens the options to text under names such as `listen.redis`, and omits the absent ones. */
-export function comparable({ shared, listen, password, settings }: NodeOptions): Record<string, string> {
+export function comparable({
+  shared,
+  listen,
+  password,
+  procedures,
+  settings,
+}: NodeOptions): Record<string, string> {
   const entries = [
     ['shared', shared || undefined],
     ['password', password],
+    ['procedures', procedures],
     ...Object.entries(listen ?? {}).map(([name, value]) => [`listen.${name}`, value]),
     ...Object.entries(settings ?? {}).map(([name, value]) => [`settings.${name}`, value]),
   ]

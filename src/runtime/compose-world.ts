@@ -35,6 +35,8 @@ import { ThreadViews } from './views-thread.ts'
 
 export type ComposedWorld = {
   readonly world: World
+  /** Loads the procedure module, if there is one. Rejects with `invalidConfiguration` if it is broken. */
+  loadProcedures(): Promise<void>
   /** Call after the node has stopped. */
   close(): Promise<void>
 }
@@ -60,6 +62,8 @@ export type WorldParts = {
   readonly redisGate: TlsGate | undefined
   /** The only endpoints, besides the providers' own, that may receive the node's object store credentials. */
   readonly storeEndpoints: readonly string[]
+  /** The absolute path of the procedure module. */
+  readonly procedures: string | null
   /** Lets a drill inject faults. The wrappers lie below the node's measurements, which therefore see the faults. */
   readonly wrapDevices?: ((devices: Devices) => Devices) | undefined
 }
@@ -102,7 +106,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
     endpoints: parts.storeEndpoints,
   })
   setLanguageLoaders(LANGUAGE_PACKAGES)
-  const views = new ThreadViews(join(directory, INDEX_DIRECTORY), logger, fence)
+  const views = new ThreadViews(join(directory, INDEX_DIRECTORY), logger, fence, parts.procedures)
   const lua = new NodeLua()
   const real: Devices = { clock, disk, engines, peerNetwork, keepalive }
   const devices = parts.wrapDevices?.(real) ?? real
@@ -126,6 +130,7 @@ export function composeWorld(parts: WorldParts): ComposedWorld {
   }
   return {
     world,
+    loadProcedures: () => views.loadProcedures(),
     close: async () => {
       lua.close()
       await views.end()

@@ -140,10 +140,9 @@ async function start(
   const http = await openHttp(resolved, listeners.http ? routes : null, logger, tls, limits)
   defer(() => http.close())
   const eraft = await listenEraft(values, () => serving?.eraft ?? null, logger, tls?.eraft, limits.eraft)
-  const drainMs = values['drain-timeout']
-  const closeEraft = deferOnce(defer, () => eraft?.close(drainMs))
+  const closeEraft = deferOnce(defer, () => eraft?.close(values['drain-timeout']))
   const milvus = listeners.milvus ? await openMilvus(resolved, () => serving, logger, tls, limits) : null
-  const closeMilvus = deferOnce(defer, () => milvus?.close(drainMs))
+  const closeMilvus = deferOnce(defer, () => milvus?.close(values['drain-timeout']))
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
   const login = { password, allowsNoPassword: values['allow-no-password'], ...hostOptions(host, listeners) }
@@ -151,6 +150,7 @@ async function start(
   const parts = { fence, logger, measurements, limits, watchdog, loop, redisGate: tls?.redis }
   const composed = composeWorld({ ...parts, ...worldSettings(values, host) })
   defer(() => composed.close())
+  await composed.loadProcedures()
   const options = nodeOptionsFrom(values, {
     httpAddress: http.address,
     eraftAddress: eraft?.address ?? null,
@@ -195,6 +195,8 @@ function worldSettings(values: ResolvedOptions['values'], host: Partial<RuntimeH
     electionTimeoutMs: values['election-timeout'],
     peerCertificates: values['peer-tls-dir'],
     storeEndpoints: storeEndpointsFrom(values),
+    // A command that opens a stopped node's data calls no procedure, and must work without the module.
+    procedures: values.procedures === null || host.isOffline === true ? null : resolve(values.procedures),
     wrapDevices: host.wrapDevices,
   }
 }

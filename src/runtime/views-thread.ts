@@ -18,12 +18,13 @@ import type { CancelSignal } from '../base/cancellation.ts'
 import { storageError } from '../base/errors/errors.ts'
 import { InFlight } from '../base/in-flight.ts'
 import type { Logger } from '../env/logger.ts'
-import { guardExit } from '../env-node/exit-gate.ts'
+import { startGuarded } from '../env-node/exit-gate.ts'
 import type { FileIdentity } from '../env-node/files/file-identity.ts'
 import type { DirectoryFence } from '../env-node/locks/directory-fence.ts'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import type { DirectAccess, ServedReads } from '../server/views/direct-reads.ts'
+import type { ModuleInfo } from '../server/views/procedure-module.ts'
 import type { ShardSelection, ShardStatus } from '../server/views/shard-status.ts'
 import type { TableViews } from '../server/views/table-views.ts'
 import { isSpillFile, shardOfIndexFile } from '../server/views/vector-indexes/index-file-name.ts'
@@ -35,6 +36,11 @@ import { CancellationFlags } from './cancellation-flags.ts'
 import { DirectChannel } from './direct-channel.ts'
 import type { Letter } from './mailbox.ts'
 import { PolledReply } from './polled-reply.ts'
+import {
+  type ModuleOrder,
+  type ModuleReport,
+  ProcedureSupervisor,
+} from './procedures/procedure-supervisor.ts'
 import { ReadSlots } from './read-slots.ts'
 import { SharedClock } from './shared-clock.ts'
 import { logFromThread, type ThreadLogEntry } from './thread-logger.ts'
@@ -73,6 +79,9 @@ export type ViewsThreadData = {
   readonly readSlots: SharedArrayBuffer
   /** Two shared elements, in bytes: the disk space that index files may still use, and `SpacePlan.resumeMarginBytes`. */
   readonly diskAvailable: BigInt64Array
+  readonly procedures?: ModuleOrder | undefined
+  /** The node has not yet accepted its data directory. The worker only loads the procedures, and waits for an empty message. */
+  readonly isEarly?: boolean
 }
 
 /**
@@ -144,6 +153,8 @@ export class ThreadViews implements TableViews {
   readonly #data: Omit<ViewsThreadData, 'directChannel'>
   readonly #logger: Logger
   #worker: Worker | null = null
+  /** The worker, from the load of the procedures until the views need it. */
+  #early: Worker | null = null
   /** Each worker gets a new one. */
   #channel = new DirectChannel()
   #channelId = ++lastChannelId
@@ -163,10 +174,12 @@ export class ThreadViews implements TableViews {
   #hasDeferralTimer = false
   #isClosing = false
   readonly #fence: DirectoryFence | undefined
+  readonly #procedures: ProcedureSupervisor | null
   readonly #lostListeners: ((cause: unknown) => void)[] = []
 
-  /** `directory` holds the index files, which can be rebuilt. */
-  constructor(directory: string, logger: Logger, fence?: DirectoryFence) {
+  /** `directory` holds the index files, which can be rebuilt. `module` is the file of the procedures. */
+  constructor(directory: string, logger: Logger, fence?: DirectoryFence, module: string | null = null) {
+    this.#procedures = module === null ? null : new ProcedureSupervisor(module, logger)
     this.#fence = fence
     this.#data = {
       directory,
@@ -179,6 +192,17 @@ export class ThreadViews implements TableViews {
     }
     this.#logger = logger
     this.setDiskAvailable(Number.MAX_SAFE_INTEGER, 0)
+  }
+
+  get procedureModule(): ModuleInfo | undefined {
+    return this.#procedures?.module
+  }
+
+  /** Starts the worker at once if there is a procedure module. Rejects with `invalidConfiguration` if that is broken. */
+  async loadProcedures(): Promise<void> {
+    if (this.#procedures === null) return
+    this.#early = this.#start(true)
+    await this.#procedures.untilLoaded()
   }
 
   setDiskAvailable(bytes: number, marginBytes: number): void {
@@ -335,11 +359,13 @@ export class ThreadViews implements TableViews {
 
   async end(): Promise<void> {
     this.#isClosing = true
+    if (this.#early !== null) await this.#early.terminate()
     const worker = this.#worker
     if (worker === null) return
     this.#flags.cancelAll()
     this.#post({ call: 'stop' })
     worker.ref()
+    this.#procedures?.watch()
     await new Promise((resolve) => worker.once('exit', resolve))
   }
 
@@ -356,6 +382,7 @@ export class ThreadViews implements TableViews {
   #submit(number: number, message: Question | number, open: Open, polled: PolledReply | null = null): void {
     const isIdle = this.#open.size === 0
     this.#open.set(number, open)
+    this.#procedures?.watch()
     if (!isIdle || polled === null || this.#worker === null) return this.#post(message, isIdle)
     this.#enqueue(message)
     const worker = this.#worker
@@ -386,7 +413,7 @@ export class ThreadViews implements TableViews {
    * The calls of one socket read then still share a message.
    */
   #post(message: ToViewsThread, isUrgent = false): void {
-    this.#worker ??= this.#start()
+    this.#worker ??= this.#takeEarly() ?? this.#start(false)
     this.#enqueue(message)
     if (isUrgent) process.nextTick(() => this.#send())
     else if (!this.#isSendDue) setImmediate(() => this.#send())
@@ -407,31 +434,50 @@ export class ThreadViews implements TableViews {
     this.#channel.mailbox.onPosted()
   }
 
-  #start(): Worker {
-    guardExit()
-    const worker = new Worker(workerUrl(import.meta.url, 'views-worker'), {
-      workerData: { ...this.#data, directChannel: this.#channel.buffer },
-      resourceLimits: WORKER_LIMITS,
-    })
-    worker.on('message', (received: number | readonly FromViewsThread[] | ThreadLogEntry | ServedReport) => {
-      const answers = typeof received === 'number' ? [received] : received
-      if ('level' in answers) return logFromThread(this.#logger, answers)
-      if ('served' in answers) return this.#onServed(answers.served)
-      for (const answer of answers) this.#receive(answer)
-    })
+  #takeEarly(): Worker | null {
+    const worker = this.#early
+    this.#early = null
+    worker?.postMessage([])
+    return worker
+  }
+
+  #start(isEarly: boolean): Worker {
+    const procedures = this.#procedures
+    const workerData = {
+      ...this.#data,
+      directChannel: this.#channel.buffer,
+      procedures: procedures?.nextOrder(),
+      isEarly,
+    }
+    const guarded = startGuarded(
+      () =>
+        new Worker(workerUrl(import.meta.url, 'views-worker'), { workerData, resourceLimits: WORKER_LIMITS }),
+    )
+    procedures?.onStart(guarded, () => this.#open.size > 0 || this.#isClosing)
+    const { worker } = guarded
+    worker.on(
+      'message',
+      (received: number | readonly FromViewsThread[] | ThreadLogEntry | ServedReport | ModuleReport) => {
+        const answers = typeof received === 'number' ? [received] : received
+        if ('level' in answers) return logFromThread(this.#logger, answers)
+        if ('served' in answers) return this.#onServed(answers.served)
+        if ('module' in answers) return procedures?.onLoaded(answers)
+        for (const answer of answers) this.#receive(answer)
+      },
+    )
     let cause: unknown = null
     worker.on('error', (error) => {
       cause = error
       this.#logger.error('the search thread died; restarting it', { error })
     })
-    worker.on('exit', () => this.#onExit(cause))
+    worker.on('exit', () => this.#onExit(procedures?.onExit(cause) ?? cause))
     // The worker must not keep the process alive.
     worker.unref()
     return worker
   }
 
   #onExit(cause: unknown): void {
-    this.#worker = null
+    this.#worker = this.#early = null
     this.#channel.close()
     this.#channel = new DirectChannel()
     this.#channelId = ++lastChannelId
@@ -440,7 +486,12 @@ export class ThreadViews implements TableViews {
     const open = this.#open.values()
     this.#open.clear()
     for (const { reject } of open)
-      reject(storageError('groupUnavailable', { message: 'the table is being reloaded' }))
+      reject(
+        storageError('groupUnavailable', {
+          message: 'the table is being reloaded',
+          reason: { kind: 'notYetLoaded' },
+        }),
+      )
     if (!this.#isClosing) for (const listener of this.#lostListeners) listener(cause)
   }
 }

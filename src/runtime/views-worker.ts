@@ -11,7 +11,9 @@
  */
 
 import assert from 'node:assert/strict'
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomBytes, randomInt } from 'node:crypto'
+import { once } from 'node:events'
 import { linkSync, mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { availableParallelism, cpus, loadavg } from 'node:os'
 import { join } from 'node:path'
@@ -34,6 +36,7 @@ import { SpillFiles } from '../server/views/spill-files.ts'
 import { isSpillFile } from '../server/views/vector-indexes/index-file-name.ts'
 import { SegmentIndexes } from '../server/views/vector-indexes/segment-indexes.ts'
 import { type Read, ViewHost } from '../server/views/view-host.ts'
+import { callsProcedures } from '../server/views/view-messages.ts'
 import { rowsBytes } from '../state/tables/columns/rows-codec.ts'
 import type { Task } from '../state/tables/common/task.ts'
 import { setNativePass } from '../state/tables/distance/region.ts'
@@ -92,12 +95,23 @@ const {
   cancellations,
   readSlots,
   diskAvailable,
+  procedures: moduleOrder,
+  isEarly,
 } = workerData as ViewsThreadData
 const channel = new DirectChannel(directChannel, true)
 const { mailbox } = channel
 const polled = new PolledReply(polledReply)
 const flags = new Uint8Array(cancellations)
 const slots = new ReadSlots(readSlots)
+const port = parentPort ?? assert.fail('this module runs in a worker thread')
+const logger = createThreadLogger((entry) => port.postMessage(entry))
+// Only a node with a module loads the code that runs procedures. The views load meanwhile.
+const procedures =
+  moduleOrder &&
+  import('./procedures/load-module.ts').then(({ loadModule }) =>
+    loadModule(moduleOrder, logger, (report) => port.postMessage(report)),
+  )
+if (isEarly) await once(port, 'message')
 verifyFiles(fencedFiles)
 mkdirSync(unpinned, { recursive: true, mode: 0o700 })
 const directory = pinDirectory(unpinned).path
@@ -105,7 +119,6 @@ verifyFiles(fencedFiles)
 // Remove the unfinished index files and the spill files of the previous thread or process.
 for (const name of readdirSync(directory))
   if (name.endsWith('.tmp') || isSpillFile(name)) rmSync(join(directory, name), { force: true })
-const logger = createThreadLogger((entry) => parentPort?.postMessage(entry))
 const guard = new ViewMemoryGuard(nodeMemory, logger)
 const builder = createIndexBuilder(
   () => Number(Atomics.load(diskAvailable, 0)),
@@ -153,7 +166,9 @@ host.planner = READ_PLANNER
 host.lastViewId = Number(randomBytes(8).readBigUInt64LE() >> 12n)
 host.monotonicMs = () => performance.now()
 const scheduler = new TaskScheduler(sendAnswers, (flag) => Atomics.load(flags, flag) !== 0)
-host.maintenance.runWith((steps) => setImmediate(() => scheduler.start(steps)))
+// A read of a procedure can start a background task, which must not count as the procedure's code.
+const inOwnContext = AsyncLocalStorage.snapshot()
+host.maintenance.runWith((steps) => inOwnContext(() => setImmediate(() => scheduler.start(steps))))
 const scalarBuildTimer = setTimeout(() => scheduler.start(buildScalarIndexes()), SCALAR_BUILD_POLL_MS).unref()
 const shrinkTimer = setTimeout(() => scheduler.start(shrinkFiles()), POLL_MS).unref()
 setInterval(() => host.retryWrites(), WRITE_RETRY_MS).unref()
@@ -162,7 +177,6 @@ setInterval(() => scanThreads.trim(), POLL_MS).unref()
 setInterval(() => indexes.poll(), POLL_MS).unref()
 setInterval(() => postings.poll(), POLL_MS).unref()
 
-const port = parentPort ?? assert.fail('this module runs in a worker thread')
 const logical = new SharedClock(sharedClock)
 const direct = new DirectServer(
   channel,
@@ -173,6 +187,8 @@ const direct = new DirectServer(
   }),
   (served) => port.postMessage({ served } satisfies ServedReport),
 )
+/** The rounds of procedure calls that have not ended. They need the event loop. */
+let callingRounds = 0
 const directBackoff = new PollBackoff(hasSecondCore())
 let answers: FromViewsThread[] = []
 let sentMs = 0
@@ -229,7 +245,7 @@ function scheduleMailbox(): void {
 function serveMailbox(): void {
   isMailboxDue = false
   for (const untilMs = performance.now() + MAILBOX_MS; sentMs < untilMs;) {
-    if (!(wasRequest || wasDirect) || scheduler.suspendedCount > 0) return
+    if (!(wasRequest || wasDirect) || scheduler.suspendedCount + callingRounds > 0) return
     if (host.maintenance.isScheduled) break
     const letters = mailbox.take(MAILBOX_MS, wasDirect ? directBackoff : undefined)
     const isRung = mailbox.takeRing()
@@ -320,11 +336,22 @@ function askBatch(messages: readonly ToViewsThread[], first: number): number {
     // A search with many vectors can run for minutes, and the gateway bounds the number of its hits.
     const isExempt = read.request.kind === 'search' && read.request.queryCount > BATCH_QUERIES
     const question = messages[first + at] as Question
-    scheduler.start(ask(question, read, prepared[at]), isExempt, read.request.client, numberOf(question))
+    const task = ask(question, read, prepared[at])
+    if (callsProcedures(read.request)) void runCalls(task)
+    else scheduler.start(task, isExempt, read.request.client, numberOf(question))
     // The gateway waits for all reads of a batch.
     if (!read.request.isBrief) sendAnswersIfDue()
   }
   return reads.length
+}
+
+async function runCalls(task: Task<void>): Promise<void> {
+  callingRounds += 1
+  if (procedures !== undefined) host.procedures = await procedures
+  await host.procedures.host.drive(task)
+  callingRounds -= 1
+  sendAnswers()
+  scheduleMailbox()
 }
 
 function isQuestion(message: ToViewsThread | undefined): message is Question {
@@ -430,6 +457,8 @@ async function stop(): Promise<void> {
   scanThreads.stop()
   await builder.close()
   port.close()
+  // A timer of the procedure module would keep the thread alive.
+  if (moduleOrder !== undefined) process.exit()
 }
 
 /** Windows cannot delete a file while an index build reads it. The next load of the shard removes the obsolete file. */

@@ -12,7 +12,7 @@ import { installTheme } from './theme.js'
 
 /** The names that an example may use without declaring them. */
 const PRELUDE = `
-import { connect, HoldfastError, increment, open, type Collection, type Database, type Job, type Queue, type TypedCollection } from 'holdfast'
+import { connect, HoldfastError, increment, open, procedure, type Collection, type Database, type Job, type Queue, type TypedCollection } from 'holdfast'
 import { and, between, contains, eq, every, gt, gte, inArray, is, isNotNull, isNull, lt, lte, ne, none, not, or, some, startsWith } from 'holdfast'
 import { connectMilvus, connectRedis } from 'holdfast/client'
 import { withHoldfast } from 'holdfast/next'

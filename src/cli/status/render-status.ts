@@ -21,7 +21,7 @@ export function renderStatus(status: NodeStatus): string {
     groupsElsewhere.length === 0 ? '' : `groups ${groupsElsewhere.join(', ')}: no replica is responding\n`
   return (
     `cluster ${clusterId ?? '(not joined yet)'}, reported by ${nodeId} (version ${version}, up ${showUptime(uptimeMs)})\n` +
-    `${renderData(status)}${renderUpgrade(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderCopyRate(status)}${renderKernel(status)}${renderChanges(status)}\n` +
+    `${renderData(status)}${renderUpgrade(status)}${renderStorage(status)}${renderScrub(status)}${renderBackup(status)}${renderCopyRate(status)}${renderKernel(status)}${renderProcedures(status)}${renderChanges(status)}\n` +
     renderAlerts(status) +
     `${renderColumns(['NODE', 'STATE', 'PEERS', 'REDIS', 'MILVUS', 'HTTP', 'PID', 'ROLES'], nodes.map(nodeRow))}\n` +
     renderColumns(
@@ -74,6 +74,12 @@ function renderData({ groups, groupsElsewhere, collections: tables }: NodeStatus
 
 function renderKernel({ searchKernel }: NodeStatus): string {
   return `search kernel: ${searchKernel}\n`
+}
+
+function renderProcedures({ procedures }: NodeStatus): string {
+  if (procedures === undefined) return ''
+  const { hash, count } = procedures
+  return `procedures: ${hash === null ? 'the module is not loaded' : `${count}, module hash ${hash}`}\n`
 }
 
 function renderUpgrade({ upgrade }: NodeStatus): string {

@@ -6,10 +6,12 @@
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Member } from '../../api/operations/commit-operations.ts'
 import type { BatchedRead } from '../../api/operations/reads/read-batches.ts'
+import type { ProcedureCall } from '../../state/tables/executor/procedure-calls.ts'
 import { DropSignal } from '../abortable.ts'
 import { CHANGES_NO_TABLE } from '../read-batches.ts'
 import { CLOSED, isUnordered, type NodeTransport, type Transport } from '../transport.ts'
 import { OrderedCalls } from './ordered-calls.ts'
+import { ProcedureFrames } from './procedure-frames.ts'
 import { UnorderedMembers } from './unordered-members.ts'
 
 const KEY_OPERATIONS: ReadonlySet<string> = new Set(['command', 'transaction', 'wait', 'revision'])
@@ -17,12 +19,14 @@ const KEY_OPERATIONS: ReadonlySet<string> = new Set(['command', 'transaction', '
 export function sendInFrames(transport: NodeTransport): Transport {
   const ordered = new OrderedCalls(transport)
   const unordered = new UnorderedMembers(transport)
+  const procedures = new ProcedureFrames(transport)
   const send = transport.call.bind(transport) as (operation: string, ...args: unknown[]) => Promise<unknown>
   let isClosing = false
   // The arguments of an ordered call cannot change while it waits: key calls have only strings, and the builder copies a commit.
   const call = (...request: [operation: string, ...args: unknown[]]): Promise<unknown> => {
     if (isClosing) return Promise.reject(new HoldfastError(CLOSED))
     const operation = request[0]
+    if (operation === 'procedure') return procedures.add(request[1] as ProcedureCall)
     if (operation === 'revision' && isUnordered(operation, request.slice(1))) return send(...request)
     if (KEY_OPERATIONS.has(operation)) return ordered.run(() => send(...request), request)
     if (operation !== 'change' && operation !== 'commit' && operation !== 'transact') {
@@ -30,6 +34,7 @@ export function sendInFrames(transport: NodeTransport): Transport {
       if (!CHANGES_NO_TABLE.has(operation)) {
         ordered.flush()
         unordered.flush()
+        procedures.flush()
       }
       const reply = send(...request)
       const previews = countPreviews(operation, request[1])
@@ -68,7 +73,9 @@ export function sendInFrames(transport: NodeTransport): Transport {
     subscribe: (request, signal) => transport.subscribe(request, signal),
     close: () => {
       isClosing = true
-      const drains = [ordered.drain(), unordered.drain()].filter((drain) => drain !== null)
+      const drains = [ordered.drain(), unordered.drain(), procedures.drain()].filter(
+        (drain) => drain !== null,
+      )
       return drains.length === 0 ? transport.close() : Promise.all(drains).then(() => transport.close())
     },
   }

@@ -9,8 +9,13 @@ import { BATCH_JOBS, checkDuration, type JobReply, jobInfoOf, type QueueCall } f
 
 const leases = new WeakMap<object, Lease>()
 
+/** Undefined unless the value is a job that a handler has received. */
+export function findLease(value: unknown): Lease | undefined {
+  return leases.get(value as object)
+}
+
 export function leaseOf(job: object): Lease {
-  const lease = leases.get(job)
+  const lease = findLease(job)
   if (lease === undefined) throw invalidArgument('complete() takes the job that a handler received')
   return lease
 }

@@ -5,6 +5,7 @@
  */
 import { invalidArgument } from '../../api/arguments.ts'
 import { HoldfastError } from '../../api/holdfast-error.ts'
+import { errorOf } from '../../api/reply-error.ts'
 import { CALL_BYTES_MAX, type Outcome } from '../../api/wire/protocol.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { hasReason } from '../../base/errors/reasons.ts'
@@ -16,7 +17,6 @@ import { ReplyError } from '../../client/resp-connection.ts'
 import { isRespError, type RespError, type RespReply } from '../../client/resp-parser.ts'
 import { RequestError } from '../../state/tables/refusals/request-error.ts'
 import { decodeByteString, withEncoding } from '../../state/tables/values/value-codec.ts'
-import { errorOf } from '../reply-error.ts'
 
 /** The maximum size of one chunk of a call. It equals the lowest allowed value of `proto-max-bulk-len`. */
 export const CHUNK_BYTES = 1024 * 1024

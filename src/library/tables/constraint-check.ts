@@ -24,6 +24,12 @@ type Caller = Pick<Transport, 'call'>
 
 const CHECKS_MAX = 1_024
 
+export function declaredConstraintsOf(options: HandleOptions | undefined): DeclaredConstraints | undefined {
+  const { unique = [], references = [] } = options ?? {}
+  if (unique.length === 0 && references.length === 0) return undefined
+  return toPlainData({ unique: toPlainConstraints(unique), references }, 'unique and references')
+}
+
 /** The checks of one `Database`. Equal handles share one, so that an application may call `get()` for each request. */
 export class ConstraintChecks {
   readonly #transport: Caller
@@ -35,9 +41,8 @@ export class ConstraintChecks {
 
   /** Undefined if the options declare no constraint. */
   of(name: string, options: HandleOptions | undefined): ConstraintCheck | undefined {
-    const { unique = [], references = [] } = options ?? {}
-    if (unique.length === 0 && references.length === 0) return undefined
-    const declared = toPlainData({ unique: toPlainConstraints(unique), references }, 'unique and references')
+    const declared = declaredConstraintsOf(options)
+    if (declared === undefined) return undefined
     const key = toWideJson([name, declared])
     const check = this.#checks.get(key) ?? new ConstraintCheck(this.#transport, name, declared)
     if (this.#checks.size >= CHECKS_MAX) this.#checks.clear()

@@ -31,7 +31,8 @@ export function interceptInCallback(
 
 /** Whether a call may change rows, keys or queues. A transaction that only reads sends a commit too, to validate its reads. */
 export function isWrite(operation: keyof Operations, args: readonly unknown[]): boolean {
-  if (operation === 'change' || commandsOf(operation, args).some(mayWriteKeys)) return true
+  if (operation === 'change' || operation === 'procedure' || commandsOf(operation, args).some(mayWriteKeys))
+    return true
   if (operation === 'commit') return (args as Parameters<Operations['commit']>)[2].length > 0
   if (operation !== 'transact') return false
   const [, , statements, { isAborted }] = args as Parameters<Operations['transact']>

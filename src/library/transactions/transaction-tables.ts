@@ -20,10 +20,16 @@ const NAMES_MAX = 1_024
 
 export class TransactionTables {
   readonly #namedRules: NamedRules
+  readonly #copy: typeof copyOf | undefined
   readonly #calls = new WeakMap<Declaration, Map<string, TableCalls>>()
 
-  constructor(namedRules: NamedRules) {
+  /** A transaction sends its statements again at the commit, so their values are copied. A procedure does not. */
+  constructor(
+    namedRules: NamedRules,
+    { keepsStatements }: { readonly keepsStatements: boolean } = { keepsStatements: true },
+  ) {
     this.#namedRules = namedRules
+    this.#copy = keepsStatements ? copyOf : undefined
   }
 
   /** Implements `tx.table()`. Each call of the result passes through `track`, and its statements go to `run`. */
@@ -42,7 +48,7 @@ export class TransactionTables {
     const byName = this.#calls.get(declaration) ?? new Map<string, TableCalls>()
     const known = byName.get(name)
     if (known !== undefined) return known
-    const calls = new TableCalls(name, declaration, this.#namedRules, copyOf)
+    const calls = new TableCalls(name, declaration, this.#namedRules, this.#copy)
     if (byName.size >= NAMES_MAX) byName.clear()
     this.#calls.set(declaration, byName.set(name, calls))
     return calls

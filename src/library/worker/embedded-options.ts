@@ -19,7 +19,7 @@ export function resolveEmbeddedOptions(options: OpenOptions): {
   resolved: ResolvedOptions
   listeners: Listeners
 } {
-  const { dataDir, password, settings = {} } = options
+  const { dataDir, password, procedures, settings = {} } = options
   const { host, redis, milvus, http } = options.listen ?? {}
   checkOptions(
     'settings',
@@ -32,6 +32,7 @@ export function resolveEmbeddedOptions(options: OpenOptions): {
     'data-dir': dataDir,
     host,
     password,
+    procedures,
     'redis-port': redis ?? 0,
     'milvus-port': milvus ?? 0,
     'http-port': http ?? 0,

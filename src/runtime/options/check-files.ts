@@ -1,5 +1,5 @@
 /** Checks the files and directories that options refer to, as a start would, without changing anything. */
-import { statSync } from 'node:fs'
+import { accessSync, constants, statSync } from 'node:fs'
 import { PeerCertificates } from '../../env-node/network/peer-certificates.ts'
 import { parseRootBundle, readPemFile } from '../../env-node/network/pem-files.ts'
 import { ClientCertificates } from '../tls/client-certificates.ts'
@@ -37,6 +37,7 @@ export async function checkFiles(resolved: ResolvedOptions): Promise<Omit<Resolu
   await check('client-ca-file', problems, async () =>
     parseRootBundle(await readPemFile(values['client-ca-file'])),
   )
+  await check('procedures', problems, () => accessSync(values.procedures ?? '', constants.R_OK))
   await check('data-dir', problems, () => checkDirectory(values['data-dir'], false))
   // A node can start while its object stores are unavailable, so these problems are only warnings.
   for (const name of OPTION_NAMES.filter((one) => specOf(one).kind === storeKind)) {

@@ -87,6 +87,14 @@ export const OPTIONS = {
     detail: 'Each node needs its own. The directory is locked while the node runs.',
     section: 'Node',
   }),
+  procedures: option({
+    kind: pathKind,
+    default: null,
+    summary: 'JavaScript or TypeScript module whose exports are the procedures that clients can call',
+    detail:
+      'The node runs its code, and loads it only at the start. Give every node of a cluster the same module.',
+    section: 'Node',
+  }),
   host: option({
     kind: hostKind,
     default: '127.0.0.1',

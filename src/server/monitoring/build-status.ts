@@ -21,6 +21,7 @@ import type { MoveProgress } from '../placement/moves/move-progress-tracker.ts'
 import type { TableCounts } from '../tables/catalog/catalog-copy.ts'
 import { countKeys } from '../upkeep/count-keys.ts'
 import { type StorageSources, storageStatus } from '../upkeep/storage-status.ts'
+import type { ModuleInfo } from '../views/procedure-module.ts'
 import type { CommitProgress } from './commit-progress.ts'
 import type {
   ClientStatus,
@@ -47,6 +48,7 @@ export type StatusSources = StorageSources & {
   readonly logsDebug: boolean
   readonly eventLoopDelayMs: number
   readonly searchKernel: SearchKernel
+  readonly procedureModule: ModuleInfo | undefined
   readonly state: NodeState
   readonly unreadyReplicas: readonly UnreadyReplica[]
   readonly catalog: Catalog | null
@@ -72,7 +74,7 @@ export type StatusSources = StorageSources & {
 }
 
 export function buildStatus(sources: StatusSources): NodeStatus {
-  const { version, clusterId, nodeId, uptimeMs, catalog, groups, tables } = sources
+  const { version, clusterId, nodeId, uptimeMs, catalog, groups, tables, procedureModule } = sources
   const { recoveries, progressing } = sources.recoveries.sample([...groups.values()], catalog)
   return {
     version,
@@ -82,6 +84,9 @@ export function buildStatus(sources: StatusSources): NodeStatus {
     logsDebug: sources.logsDebug,
     eventLoopDelayMs: sources.eventLoopDelayMs,
     searchKernel: sources.searchKernel,
+    ...(procedureModule && {
+      procedures: { hash: procedureModule.hash, count: procedureModule.procedures.length },
+    }),
     nodes: (catalog?.nodes ?? []).map((node) => summary(node, sources)),
     foreignPeers: sources.transport.foreignPeers,
     groups: [...groups.values()]

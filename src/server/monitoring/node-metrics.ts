@@ -161,9 +161,10 @@ function archiveMetrics({ backup }: NodeStatus): readonly Metric[] {
 }
 
 /** The metrics from the node's counters and timers, which are not part of its status. */
-export function measuredMetrics({ errors, openCalls }: Measurements): readonly Metric[] {
+export function measuredMetrics({ errors, openCalls, procedures }: Measurements): readonly Metric[] {
   const recent = errors.recent()
   return [
+    ...procedureMetrics(procedures),
     {
       name: 'holdfast_errors_total',
       kind: 'counter',
@@ -412,6 +413,28 @@ function storageMetrics({ storage }: NodeStatus): readonly Metric[] {
       (storage.scrub.lastPassMs ?? 0) / 1_000,
     ),
     single('counter', 'holdfast_storage_syncs_total', 'Number of WAL syncs', storage.syncs),
+  ]
+}
+
+function procedureMetrics({ byName }: Measurements['procedures']): readonly Metric[] {
+  return [
+    {
+      name: 'holdfast_procedure_calls_total',
+      kind: 'counter',
+      help: 'Procedure calls of the clients of this node. The outcome is `success`, `error` if the call threw or violated a constraint, or `stopped` if it broke a limit',
+      samples: [...byName].flatMap(([procedure, { calls }]) =>
+        Object.entries(calls).map(([outcome, value]) => ({ labels: { procedure, outcome }, value })),
+      ),
+    },
+    {
+      name: 'holdfast_procedure_seconds_total',
+      kind: 'counter',
+      help: 'Time for which those calls ran on the leader, and delayed the other writes of their tables',
+      samples: [...byName].map(([procedure, { workMs }]) => ({
+        labels: { procedure },
+        value: workMs / 1_000,
+      })),
+    },
   ]
 }
 

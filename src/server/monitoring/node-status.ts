@@ -57,6 +57,8 @@ export type NodeState = 'starting' | 'serving' | 'draining' | 'degraded' | 'need
 export type NodeStatus = {
   readonly version: string
   readonly searchKernel: SearchKernel
+  /** Absent without the option `procedures`. `hash` is null if the module is no longer loaded, and the log then has the cause. */
+  readonly procedures?: { readonly hash: string | null; readonly count: number }
   readonly clusterId: string | null
   /** The reporting node, which is also listed in `nodes`. */
   readonly nodeId: NodeId

@@ -3,16 +3,19 @@
 import type { ByteString } from '../../base/bytes.ts'
 import type { CancelSignal } from '../../base/cancellation.ts'
 import type { DirectAccess } from './direct-reads.ts'
+import type { ModuleInfo } from './procedure-module.ts'
 import type { ShardSelection, ShardStatus } from './shard-status.ts'
 import type { RebuildRequest } from './vector-indexes/rebuild-gate.ts'
 import type { SegmentIndexes } from './vector-indexes/segment-indexes.ts'
 import { ViewHost } from './view-host.ts'
 import type { MemoryPressure, ViewMemory } from './view-memory.ts'
-import type { ShardDefinition, ViewReply, ViewRequest } from './view-messages.ts'
+import { callsProcedures, type ShardDefinition, type ViewReply, type ViewRequest } from './view-messages.ts'
 
 export interface TableViews {
   /** Absent unless the views have a thread of their own. Opening, changing or closing a view revokes it. */
   readonly direct?: DirectAccess
+  /** Absent if the node has no procedure module. */
+  readonly procedureModule?: ModuleInfo | undefined
   open(shard: ByteString, definition: ShardDefinition): void
   change(shard: ByteString, definition: ShardDefinition): void
   /**
@@ -79,8 +82,12 @@ export function createLocalViews(
     close: (shard) => host.close(shard),
     pin: (id, loading) => host.pins.pin(id, loading),
     unpin: (id) => host.pins.unpin(id),
-    ask: async (shard, request, sinceSeconds, signal) =>
-      host.ask(shard, request, sinceSeconds, () => signal?.throwIfAborted()),
+    ask: async (shard, request, sinceSeconds, signal) => {
+      const checkCancelled = (): void => signal?.throwIfAborted()
+      return callsProcedures(request)
+        ? host.procedures.host.drive(host.read({ shard, request, sinceSeconds, checkCancelled }))
+        : host.ask(shard, request, sinceSeconds, checkCancelled)
+    },
     settled: async () => {},
     status: async (selection) => host.status(selection),
     exchangeRebuild: async (granted) => indexes?.rebuildGate.exchange(granted) ?? null,

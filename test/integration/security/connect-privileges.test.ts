@@ -10,7 +10,7 @@ import { REDIS_COMMANDS } from '../../../src/redis/redis-commands.ts'
 import { METHOD_PRIVILEGES } from '../../../src/server/tables/call/method-privileges.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
 import { succeeded } from '../milvus-client.ts'
-import { sampleCalls, sampleFrames, withRawCalls } from '../operation-samples.ts'
+import { SAMPLE_PROCEDURES, sampleCalls, sampleFrames, withRawCalls } from '../operation-samples.ts'
 import { addUser, type GrantSpec, ROOT_PASSWORD, startRbacNode } from '../rbac-node.ts'
 
 type Fixture = {
@@ -92,7 +92,7 @@ function operationsWhere(
 }
 
 test('restricted users', async (t) => {
-  const node = await startRbacNode(t)
+  const node = await startRbacNode(t, SAMPLE_PROCEDURES)
   const { port } = (await readEndpointsJson(node.directory)).redis
   const root = await connect(`holdfast://:${ROOT_PASSWORD}@127.0.0.1:${port}`)
   const admin = new Redis({ port, password: ROOT_PASSWORD, retryStrategy: null })

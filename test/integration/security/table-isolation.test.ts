@@ -11,7 +11,13 @@ import { type NodeOperations, OPERATIONS } from '../../../src/api/operations/tab
 import { connect, type Database, type HoldfastError, some } from '../../../src/index.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
 import { connectMilvus, succeeded } from '../milvus-client.ts'
-import { allSamples, type RawCall, sampleCalls, withRawCalls } from '../operation-samples.ts'
+import {
+  allSamples,
+  type RawCall,
+  SAMPLE_PROCEDURES,
+  sampleCalls,
+  withRawCalls,
+} from '../operation-samples.ts'
 import { addUser, denied, type GrantSpec, ROOT_PASSWORD, startRbacNode, tokenOf } from '../rbac-node.ts'
 
 type Attempt = {
@@ -166,7 +172,7 @@ async function relatedReadsAs(url: string): Promise<unknown[]> {
 }
 
 test('a user without a grant on a table', async (t) => {
-  const node = await startRbacNode(t)
+  const node = await startRbacNode(t, SAMPLE_PROCEDURES)
   const { port } = (await readEndpointsJson(node.directory)).redis
   const urlOf = (token: string): string => `holdfast://${token}@127.0.0.1:${port}`
   await using root = await connect(urlOf(`:${ROOT_PASSWORD}`))

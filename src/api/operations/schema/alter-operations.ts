@@ -117,7 +117,7 @@ export function alterOperations(caller: ServiceClient): AlterOperations {
   }
 }
 
-function historyOf({ schema, createdMs, partitions, hasPartitionKey }: Table): FieldHistory {
+export function historyOf({ schema, createdMs, partitions, hasPartitionKey }: Table): FieldHistory {
   // The caller may have read its rows just before a field was dropped.
   const dropped = (schema.dropped ?? []).filter((field) =>
     namesOf(field).every((one) => isDropped(schema, one)),

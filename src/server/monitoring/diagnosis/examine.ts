@@ -17,6 +17,7 @@ import type { GroupStatus, NodeStatus, NodeSummary } from '../node-status.ts'
 import { examineBackups } from './examine-backups.ts'
 import { examineLoad } from './examine-load.ts'
 import { examinePerformance, PERFORMANCE_LIMITS, type PerformanceLimits } from './examine-performance.ts'
+import { examineProcedures } from './examine-procedures.ts'
 import { examineQuorum } from './examine-quorum.ts'
 import { examineRecoveries } from './examine-recoveries.ts'
 import { explainDisconnection } from './explain-disconnection.ts'
@@ -79,6 +80,7 @@ export function examine(
     ...nodes.flatMap(clockSetBack),
     ...nodes.flatMap(alertsOf),
     ...disagreements(nodes),
+    ...examineProcedures(statuses),
   ]
   // Critical findings first; otherwise in the order above.
   return [...found.filter(isCritical), ...found.filter((finding) => !isCritical(finding))]

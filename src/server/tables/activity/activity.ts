@@ -11,8 +11,9 @@ import type { Clock } from '../../../env/clock.ts'
 import { type Table, type Tables, tableWithId } from '../../../state/tables/catalog/tables.ts'
 import { PermissionDenied } from '../../../state/tables/refusals/request-error.ts'
 import type { Measurements } from '../../common/measurements.ts'
+import type { ProcedureCounts, ProcedureOutcome } from '../../common/procedure-counts.ts'
 import { RecentCount } from '../../common/recent-count.ts'
-import { showShape } from '../../views/query-shape.ts'
+import { shapeNamed, showShape } from '../../views/query-shape.ts'
 import { CallTotals, showCaller } from './call-totals.ts'
 import { RowCallLatencies } from './row-call-latencies.ts'
 import { type Caller, TrackedCall } from './tracked-call.ts'
@@ -26,9 +27,20 @@ const LISTED_MAX = 200
 
 type Slice = { readonly endMs: number; readonly totals: CallTotals }
 
+/** A call of a procedure that has run. It counts for the first table that the procedure declares. */
+export type EndedCall = {
+  readonly name: string
+  readonly table: Table
+  readonly shard: number
+  readonly outcome: ProcedureOutcome
+  readonly workMs: number
+  readonly rowsExamined: number
+}
+
 export class Activity {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #latencies: RowCallLatencies
+  readonly #procedures: ProcedureCounts
   /** Oldest first. */
   readonly #running = new InFlight<number, TrackedCall>()
   readonly #slow = new RecentCount(WINDOW_MS, WINDOW_MS / SLICE_MS)
@@ -39,6 +51,7 @@ export class Activity {
   constructor(clock: Pick<Clock, 'monotonicMs'>, measurements: Measurements) {
     this.#clock = clock
     this.#latencies = new RowCallLatencies(measurements)
+    this.#procedures = measurements.procedures
   }
 
   /** The caller must pass the call to `endWith`. */
@@ -87,6 +100,23 @@ export class Activity {
     const examined = call.parts.reduce((sum, part) => sum + part.rowsExamined, call.rowsExamined)
     for (const part of call.parts)
       totals.add(part, (tookMs * part.rowsExamined) / Math.max(1, examined), false)
+  }
+
+  /** Lists a frame of procedure calls as running, under the name of the first. It counts as a call only if it fails as a whole. */
+  watchProcedure(caller: Caller, name: string, table: Table | null, outcome: Promise<unknown>): void {
+    const call = Object.assign(this.begin('procedure', caller, table), { filter: shapeNamed(name) })
+    void outcome
+      .finally(() => this.#running.delete(call.id))
+      .catch((error: unknown) => this.record(call, this.#clock.monotonicMs(), { error }))
+  }
+
+  recordProcedure(caller: Caller & { readonly startedMs: number }, ended: EndedCall): void {
+    const call = new TrackedCall(0, 'procedure', caller, ended.table, caller.startedMs)
+    call.filter = shapeNamed(ended.name)
+    call.shards = 1 << ended.shard
+    call.rowsExamined = ended.rowsExamined
+    this.record(call, this.#clock.monotonicMs())
+    this.#procedures.add(ended.name, ended.outcome, ended.workMs)
   }
 
   /** Counts the calls that a handle has refused under `maxWaitMs`, and which therefore never arrived. */

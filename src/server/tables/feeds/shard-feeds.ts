@@ -20,6 +20,7 @@ import { SHARDS_MAX, type Table, type Tables, tableWithId } from '../../../state
 import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { parseShardId, shardId } from '../../../state/tables/shard/shard-records.ts'
 import { NOT_STARTED, type Warmth, warmthOf } from '../../common/warmth.ts'
+import { ProcedureFault } from '../../views/procedure-module.ts'
 import type { Graph, IndexSource, ShardDefinition } from '../../views/view-messages.ts'
 import { isInState, isServed } from '../shards/shard-scope.ts'
 import { AwaitedLoads } from './awaited-loads.ts'
@@ -64,7 +65,8 @@ export class ShardFeeds {
     this.#sources = { ...sources, loads: new LoadQueue(sources.clock) }
     this.crashes = new ViewCrashes(sources.clock)
     sources.views.onLost((cause) => {
-      const delayMs = this.crashes.record(cause)
+      // The call that has caused the restart is refused from now on, so it cannot cause a crash loop.
+      const delayMs = cause instanceof ProcedureFault ? 0 : this.crashes.record(cause)
       for (const feed of this.#feeds.values())
         if (delayMs === 0) feed.begin()
         else feed.reloadAfter(delayMs)

@@ -23,7 +23,7 @@ import type { Frame } from './frame.ts'
 
 const isObject = objectWith({})
 const isFrame = objectWith({
-  kind: oneOf(['write', 'unordered', 'ordered']),
+  kind: oneOf(['write', 'unordered', 'ordered', 'calls']),
   catalogVersion: isCount,
   shards: listOf(
     objectWith({

@@ -12,6 +12,7 @@ import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
 import { type Table, type Tables, tableWithId } from '../../../state/tables/catalog/tables.ts'
 import type { HybridTime } from '../../../state/tables/common/hybrid-time.ts'
 import type { Member, MemberOutcome } from '../../../state/tables/executor/execute-round.ts'
+import type { KeyNeeds } from '../../../state/tables/executor/procedure-calls.ts'
 import type { KeyRange } from '../../../state/tables/shard/given-keys.ts'
 import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
@@ -71,8 +72,9 @@ export type Frame = {
    *   in other groups.
    * - `unordered`: single writes and transactions of one handle. The first shard records all their outcomes.
    * - `ordered`: as `unordered`, for atomic commits, which take effect in call order.
+   * - `calls`: procedure calls of one handle, as the `batch` of a single member. It has receipts and no session, even with keys.
    */
-  readonly kind: 'write' | 'unordered' | 'ordered'
+  readonly kind: 'write' | 'unordered' | 'ordered' | 'calls'
   readonly catalogVersion: number
   readonly shards: readonly FrameShard[]
   readonly members: readonly FrameMember[]
@@ -111,7 +113,7 @@ export type FrameReply =
         | ErrorReply
     }
   /** The gateway must read the catalog and plan the frame, perhaps again. With `staleLease`, a job was checked before the fence of its lane. */
-  | { readonly kind: 'outdated' | 'staleLease' }
+  | { readonly kind: 'outdated' | 'staleLease'; readonly needs?: KeyNeeds }
   /** A rebuild or a restore has frozen a shard. */
   | { readonly kind: 'frozen' }
   /** The frame cannot run as one unit, for example because its shards are in several Raft groups. */

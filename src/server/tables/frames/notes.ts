@@ -5,14 +5,25 @@
 
 import { Buffer } from 'node:buffer'
 import { type ByteString, bytesToUtf8, utf8ToBytes } from '../../../base/bytes.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import { fromWideJson, toWideJson } from '../../../base/json/wide-json.ts'
 import type { MemberOutcome, WriteEffect } from '../../../state/tables/executor/execute-round.ts'
+import type { CallAnswer } from '../../../state/tables/executor/procedure-calls.ts'
 import { Rejection, type RejectionFields } from '../../../state/tables/executor/rejection.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
+import { decodeValue, withEncoding } from '../../../state/tables/values/value-codec.ts'
 import type { Frame, FrameMember, Receipt } from './frame.ts'
 
 /** A note keeps returned rows up to this size. */
 const ROWS_BYTES_MAX = 1024 * 1024
+
+const LOST_RESULT = {
+  name: 'HoldfastError',
+  code: 'outcomeUnknown',
+  message: 'the call was applied, but its reply was lost, and its result is too large to be returned again',
+  hint: 'Do not repeat the call before you have checked its effect.',
+}
+const LOST_ANSWERS = 'the reply to the call was lost, and a schema change has since erased its outcome'
 
 /** `rows` is base64, and comes first, so that `mayHaveReturnedRows` finds it. */
 type NotedEffect = { readonly rows?: string; readonly skipped?: readonly number[]; readonly result?: number }
@@ -68,6 +79,7 @@ export function noteOfFrame(
   outcomes: readonly MemberOutcome[],
   attemptId: () => string,
 ): ByteString {
+  if (outcomes[0]?.kind === 'done' && outcomes[0].called) return noteOfAnswers(outcomes[0].called.answers)
   if (outcomes.every((outcome) => outcome.kind === 'done' && outcome.effects.length === 0)) return ''
   let spareBytes = ROWS_BYTES_MAX
   const noteEffect = ({ result, skipped, rows }: WriteEffect): NotedEffect | number => {
@@ -102,6 +114,24 @@ export function outcomesOfNote(note: ByteString, count: number): readonly Record
       effects: member.map(([, , ...effects]) => effects.map(parseEffect)),
     }
   })
+}
+
+/** The note of a frame of procedure calls. A result is stored like returned rows, because it may contain their values. */
+export function noteOfAnswers(answers: readonly CallAnswer[]): ByteString {
+  const kept = answers.map((answer): CallAnswer => {
+    const { result = '', completed } =
+      typeof answer === 'string' ? { result: answer, completed: undefined } : answer
+    return result.length <= ROWS_BYTES_MAX ? answer : { error: LOST_RESULT, completed }
+  })
+  return `{"rows":"${withEncoding(kept, (bytes, length) => bytes.toString('base64', 0, length))}"}`
+}
+
+/** Reverses `noteOfAnswers`. A long note is in only one of the frame's receipts, and dropping a field erases it. */
+export function answersOfNotes(notes: readonly ByteString[]): readonly CallAnswer[] {
+  const note = notes.find(mayHaveReturnedRows)
+  if (note === undefined)
+    throw storageError('outcomeUnknown', { message: LOST_ANSWERS, hint: LOST_RESULT.hint })
+  return decodeValue(Buffer.from((JSON.parse(note) as { rows: string }).rows, 'base64')) as CallAnswer[]
 }
 
 function parseEffect(noted: NotedEffect | number): WriteEffect {

@@ -143,7 +143,9 @@ export class CommitQueue implements RoundOwner {
     (this.states.executingOn(shard) as Round | null)?.checkSlow() === true
 
   /** The frames whose views are ready on this node share rounds. Any other may wait for a peer, and shares them only within its table. */
-  #kindOf({ shards }: Frame): ByteString {
+  #kindOf({ kind, keys, shards }: Frame): ByteString {
+    // Procedures need another way of running the round, and those with jobs may have to wait for the group of a queue.
+    if (kind === 'calls') return keys === null ? 'calls' : 'calls with jobs'
     const { feeds } = this.sources
     const cold = shards.find(({ shard }) => {
       const feed = feeds.feedOf(shard)

@@ -138,8 +138,8 @@ export async function rejectUnlessApplied(
 ): Promise<void> {
   const { frame, reply } = queued
   try {
-    if (error instanceof RequestError && frame.keys === null && (await answerFromReceipts(queue, queued)))
-      return
+    const hasReceipts = frame.keys === null || frame.kind === 'calls'
+    if (error instanceof RequestError && hasReceipts && (await answerFromReceipts(queue, queued))) return
     reply.reject(error)
   } catch (cause) {
     reply.reject(cause)

@@ -31,6 +31,8 @@ export class QueuedFrame {
   /** The number of its commands that another writer has caused to be refused. */
   refusals = 0
   firstRefusalMs: number | null = null
+  /** For procedure calls: the frame with the commands and keys that their latest execution has produced. */
+  withEffects: Frame | undefined
   /** The shards for which it has waited. Later frames must not use them first, or a frame of several shards could starve. */
   awaited: Set<ByteString> | null = null
 

@@ -63,6 +63,8 @@ export type CommandOptions = {
   readonly reservation: Pick<Guards, 'reserve' | 'ignoresReservation'>
 }
 
+const REPEATED_NOTE_BYTES_MAX = 4 * 1024
+
 type Guards = { -readonly [Name in keyof WriteGuards]: WriteGuards[Name] }
 
 export function buildCommand(
@@ -79,7 +81,8 @@ export function buildCommand(
       const shard = shards[at] as RoundShard
       const isWritten = written.has(shard)
       // The receipts in the written shards remain if the table of the first shard is dropped.
-      const keepsOutcome = frame.kind === 'write' ? receipts.length > 0 : at === 0 || isWritten
+      const keepsOutcome =
+        frame.kind === 'write' || frame.kind === 'calls' ? receipts.length > 0 : at === 0 || isWritten
       if (!isWritten && reads === null && !keepsOutcome) continue
       const guards = steps.get(shard) ?? commonGuards(shard, reservation)
       steps.set(shard, guards)
@@ -98,7 +101,7 @@ export function buildCommand(
       const { result, note } =
         frame.kind === 'write'
           ? noteOfWrite(outcomes[0] as MemberOutcome, at)
-          : { result: 0, note: notes[position] as ByteString }
+          : { result: 0, note: noteInShard(frame, notes[position] as ByteString, at) }
       if (frames.length > 1 || receipts.length > 1) {
         for (const receipt of receipts)
           guards.requests = [...(guards.requests ?? []), { result, note, ...receipt }]
@@ -122,6 +125,11 @@ export function buildCommand(
   })
   const refusesRetries = writes.some(({ guards }) => (guards.mustBeNew ?? guards.requests) !== undefined)
   return { frames, writes, note: notes[0] ?? '', refusesRetries }
+}
+
+/** A frame of procedure calls has receipts in many shards, so only the first of them stores a long note. */
+function noteInShard({ kind }: Frame, note: ByteString, at: number): ByteString {
+  return kind === 'calls' && at > 0 && note.length > REPEATED_NOTE_BYTES_MAX ? '' : note
 }
 
 function commonGuards({ table }: RoundShard, reservation: CommandOptions['reservation']): Guards {

@@ -9,7 +9,7 @@ import type { ShardStates } from './shard-states.ts'
 
 export type QueueSources = Pick<
   TableParts,
-  'clock' | 'random' | 'catalog' | 'reader' | 'router' | 'feeds'
+  'clock' | 'random' | 'catalog' | 'reader' | 'router' | 'feeds' | 'outbox'
 > & {
   readonly workingMemory: MemoryLeases
   /** The node has no volume, so each commit waits for an object store. */

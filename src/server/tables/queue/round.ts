@@ -31,6 +31,7 @@ import { type FrameShard, isPlannedFor } from '../frames/frame.ts'
 import { NO_KEYS, sendAtomic } from '../frames/send-atomic.ts'
 import { stepOf } from '../frames/shard-steps.ts'
 import { readContextOf, ShardAttempt } from '../store/shard-attempt.ts'
+import { withEffectsOfCalls } from './called-frame.ts'
 import { confirmCommand, OWN_ERRORS, rejectUnlessApplied } from './confirm-command.ts'
 import { LEASE_MS_MAX, leaseFor } from './holds.ts'
 import type { QueuedFrame } from './queued-frame.ts'
@@ -146,6 +147,9 @@ export class Round {
         reader: isShared ? queue.sources.reader : context.reader,
         signal: context.signal,
       })
+      if (output !== null && frames[0]?.frame.kind === 'calls')
+        for (const [at, queued] of frames.entries())
+          queued.withEffects = await withEffectsOfCalls(queue.sources, queued.frame, output.frames[at]?.[0])
       if (output === null) for (const { reply } of frames) reply.resolve({ kind: 'outdated' })
       else this.#propose(output)
     } catch (error) {
@@ -287,7 +291,7 @@ export class Round {
       for (const queued of this.#commands[0] as QueuedFrame[]) {
         const outcomes = output.frames[next++] as readonly MemberOutcome[]
         if (this.#defers(queued, outcomes)) continue
-        const { frame } = queued
+        const frame = queued.withEffects ?? queued.frame
         frames.push(queued)
         executed.push({ frame, outcomes, shards: frame.shards.map(this.#shardOf) })
         if (queued.waitedMs >= LEASE_MS_MAX) reservation.ignoresReservation = true
@@ -321,6 +325,10 @@ export class Round {
    * deferred members of a larger frame again itself.
    */
   #defers(queued: QueuedFrame, { 0: outcome, length }: readonly MemberOutcome[]): boolean {
+    if (outcome?.kind === 'done' && outcome.called?.answers.length === 0) {
+      queued.reply.resolve({ kind: 'outdated', needs: outcome.called.needs })
+      return true
+    }
     if (outcome !== undefined && (outcome.kind !== 'deferred' || length > 1)) return false
     const queue = this.#queue
     if (outcome === undefined || outcome.reason === 'keyTaken') queued.reply.resolve({ kind: 'outdated' })

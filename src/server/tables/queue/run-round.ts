@@ -7,9 +7,11 @@
  */
 
 import type { CancelSignal } from '../../../base/cancellation.ts'
+import { showSize } from '../../../base/display/show-quantity.ts'
 import { clockOffsetOf } from '../../../env/clock.ts'
 import {
   executeRound,
+  hasCalls,
   type MemberLimits,
   planFrames,
   type Round,
@@ -18,7 +20,7 @@ import {
 import type { RowOperation } from '../../../state/tables/executor/program.ts'
 import { FilterError } from '../../../state/tables/filter/filter-error.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
-import type { RoundRequest } from '../../views/view-messages.ts'
+import type { RoundRequest, ViewReply } from '../../views/view-messages.ts'
 import type { ReadContext } from '../call/call.ts'
 import { prefetchKeys, VIEW_BYTES_MAX } from '../statements/run-statements.ts'
 import { GatewayStore, runOnGateway } from '../store/gateway-store.ts'
@@ -41,6 +43,8 @@ export type RoundRun = {
 
 /** The memory that the rows of a shared round may take without a lease. */
 const SHARED_BYTES_MAX = 8 * 1024 * 1024
+/** The same for a round of procedure calls, which has no other thread to fall back on. */
+const CALLS_BYTES_MAX = 32 * 1024 * 1024
 
 /** Returns null if the schema has changed since the frames were planned, because their rows could erase a new field's values. */
 export async function runRound({
@@ -53,7 +57,8 @@ export async function runRound({
   signal,
 }: RoundRun): Promise<RoundOutput | null> {
   const { clock } = (attempts[0] as ShardAttempt<ReadContext>).call
-  if (read.length > 0 && bytes <= VIEW_BYTES_MAX / 2) {
+  const isCalling = hasCalls(round)
+  if (isCalling || (read.length > 0 && bytes <= VIEW_BYTES_MAX / 2)) {
     const request: RoundRequest = {
       kind: 'round',
       round,
@@ -62,13 +67,14 @@ export async function runRound({
       revisions: attempts.map(({ layout }) => layout.schema.revision ?? 0),
       nowMs: clock.wallMs(),
       clockOffsetMs: clockOffsetOf(clock),
-      resultBytesMax: isShared ? SHARED_BYTES_MAX : VIEW_BYTES_MAX,
+      resultBytesMax: isCalling ? CALLS_BYTES_MAX : isShared ? SHARED_BYTES_MAX : VIEW_BYTES_MAX,
     }
     const reply = await reader.run(request, attempts, signal)
     if (reply?.kind === 'written') {
       if (reply.failure !== undefined) throw new RequestError(reply.failure.kind, reply.failure)
       return reply.output
     }
+    if (isCalling) return endCalls(round, reply, isShared)
   }
   // On this thread, the gateway plans the statements before they join a round.
   const planned = planFrames(round, () => () => null)
@@ -91,6 +97,16 @@ export async function runRound({
     ...read.map((attempt) => attempt.isOutdated()),
   ])
   return areOutdated.includes(true) ? null : output
+}
+
+/** Procedures cannot run on the node's thread. An error makes the queue run each frame alone, and then its handle send each call alone. */
+function endCalls({ frames }: Round, reply: ViewReply | null, isShared: boolean): null {
+  if (reply === null || (reply.kind !== 'needsMemory' && !isShared)) return null
+  const name = frames[0]?.members[0]?.batch?.calls[0]?.name
+  throw new RequestError(
+    'parameterTooLarge',
+    `procedure '${name}' read or wrote more than ${showSize(CALLS_BYTES_MAX)} of rows, and changed nothing`,
+  )
 }
 
 const declineInvalid: MemberLimits = function* (task) {

@@ -135,6 +135,7 @@ export class TableService {
       feeds,
       catalog,
       reader,
+      outbox: this.outbox,
       clusterVersion: this.clusterVersion,
     })
     this.#expiry = new FieldExpiry({ ...sources, feeds, catalog, reader, queues: this.queues })

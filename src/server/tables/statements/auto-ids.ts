@@ -68,7 +68,10 @@ export function operationWithKeys(
  * Allocates `count` consecutive keys that no row has. `attempts` has one item for each shard that may receive them, and
  * each gets a guard on the keys.
  */
-async function allocateRowIds(attempts: readonly ShardAttempt[], count: number): Promise<GeneratedKeys> {
+export async function allocateRowIds(
+  attempts: readonly ShardAttempt[],
+  count: number,
+): Promise<GeneratedKeys> {
   const { call } = attempts[0] as ShardAttempt
   let floor = floorOf(await withKeyFloor(attempts))
   const given = (await Promise.all(attempts.map((one) => givenRanges(one)))).flat()
@@ -139,15 +142,27 @@ async function givenRanges(
 }
 
 /** Records in the catalog that a client is about to write a key that could also be generated. */
-export async function declareGivenKeys(call: Call, table: Table, { givenKeys = [] }: RowPlan): Promise<void> {
-  if (givenKeys.length === 0) return
+export async function declareGivenKeys(
+  call: Call,
+  table: Table,
+  { givenKeys = [] }: Pick<RowPlan, 'givenKeys'>,
+): Promise<void> {
+  if (givenKeys.length === 0 || areKeysDeclared(table, givenKeys)) return
+  await changeOnce(call, table, async (current) =>
+    areKeysDeclared(current, givenKeys)
+      ? current
+      : constrain(call, current, { kind: 'givenKeys', end: declaredEndOf(givenKeys) }),
+  )
+}
+
+export function areKeysDeclared(table: Table, givenKeys: readonly number[]): boolean {
+  return declaredEndOf(givenKeys) <= (constraintsOf(table).givenKeysEnd ?? 0)
+}
+
+function declaredEndOf(givenKeys: readonly number[]): number {
   let end = 1
   for (const key of givenKeys) while (end <= key && key < AUTO_ID_MIN_LIMIT) end *= 2
-  const isDeclared = (one: Table): boolean => end <= (constraintsOf(one).givenKeysEnd ?? 0)
-  if (!isDeclared(table))
-    await changeOnce(call, table, async (current) =>
-      isDeclared(current) ? current : constrain(call, current, { kind: 'givenKeys', end }),
-    )
+  return end
 }
 
 export function consecutiveIds(first: number, count: number): number[] {

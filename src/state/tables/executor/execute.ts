@@ -208,10 +208,10 @@ function draftOf(drafts: readonly Draft[], { draft }: RowOperation): Draft {
   return drafts[draft] ?? assert.fail('an operation names a shard outside its program')
 }
 
-function savepointOf(drafts: readonly Draft[]): readonly number[] {
+export function savepointOf(drafts: readonly Draft[]): readonly number[] {
   return drafts.map(({ own }) => own.versions.length)
 }
 
-function rollBack(drafts: readonly Draft[], savepoint: readonly number[]): void {
+export function rollBack(drafts: readonly Draft[], savepoint: readonly number[]): void {
   for (const [at, length] of savepoint.entries()) drafts[at]?.own.truncate(length)
 }

@@ -32,11 +32,15 @@ import { coverageOf, equalTo, isCovered, type Tuple, tupleOf, watchedFields } fr
  */
 export const PROBE_ROWS = { single: 1_024, compound: 32 } as const
 
-/** Throws a `Rejection` if the draft would leave two rows with equal values. */
-export function* requireUnique(draft: Draft): Task<void> {
-  for (const rule of draft.table.unique.filter((one) => draft.affected.includes(one))) {
-    const rows = [...draft.own.latest.values()].filter((row) => draft.isVisible(row))
-    requireDistinct(draft.table, (yield* storedRivals(draft, rows, rule)).concat(rows), rule)
+/** Throws a `Rejection` if the draft would leave two rows with equal values. Its versions before `from` have passed this check. */
+export function* requireUnique(draft: Draft, from: number = 0): Task<void> {
+  const { table, own } = draft
+  const isLatest = (row: RowVersion): boolean => own.latest.get(row.keyIn(table)) === row
+  const written = from === 0 ? [...own.latest.values()] : own.versions.slice(from).filter(isLatest)
+  const rows = written.filter((row) => draft.isVisible(row))
+  for (const rule of table.unique.filter((one) => draft.affected.includes(one))) {
+    const rivals = yield* (from === 0 ? storedRivals : rivalsOf)(draft, rows, rule)
+    requireDistinct(table, rivals.concat(rows), rule)
   }
 }
 

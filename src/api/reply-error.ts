@@ -1,7 +1,8 @@
 /** Converts a Redis error reply to the library's error. */
-import { HoldfastError } from '../api/holdfast-error.ts'
+
 import { bytesToUtf8 } from '../base/bytes.ts'
 import type { ErrorReply } from '../state/keys/reply.ts'
+import { HoldfastError } from './holdfast-error.ts'
 
 /** An error line is `PREFIX message`, or `PREFIX 2002 diskFull: message` for an error of the catalogue. */
 export function errorOf({ text }: ErrorReply): HoldfastError {

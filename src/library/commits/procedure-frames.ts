@@ -1,0 +1,99 @@
+/**
+ * Collects the procedure calls of a handle into frames. The calls of a frame share their drafts, their receipt and their log entry,
+ * so a large frame costs much less for each call. While a frame is unanswered, further calls therefore wait for its reply.
+ *
+ * Failure model: if a frame writes nothing, its calls are sent separately, so that each succeeds or fails on its own.
+ */
+
+import { MEMBER_BYTES_MAX } from '../../api/encoded-members.ts'
+import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
+import type { Timer } from '../../env/clock.ts'
+import type { ProcedureCall } from '../../state/tables/executor/procedure-calls.ts'
+import { afterTick } from '../after-tick.ts'
+import type { NodeTransport } from '../transport.ts'
+import { FRAME_BYTES_MAX, isFinal, type Waiting } from './frame-sender.ts'
+import { GroupRoutes } from './group-routes.ts'
+
+/** The longest wait for the reply to an earlier frame. */
+const HOLD_MS = 20
+
+type Held = Waiting & { readonly call: ProcedureCall }
+
+export class ProcedureFrames {
+  readonly #transport: NodeTransport
+  readonly #routes = new GroupRoutes()
+  /** The frames, until each of their calls is settled. */
+  readonly #frames = new Set<Promise<unknown>>()
+  #held: Held[] = []
+  #heldBytes = 0
+  /** The latest frames, until they are answered. An earlier one is overdue, and no call waits for it. */
+  #latest: Promise<unknown> | null = null
+  #timer: Timer | null = null
+
+  constructor(transport: NodeTransport) {
+    this.#transport = transport
+  }
+
+  add(call: ProcedureCall): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      if (call.argument.length > MEMBER_BYTES_MAX) this.flush()
+      const count = this.#held.push({ call, resolve, reject })
+      this.#heldBytes += call.argument.length
+      const isFull = count === FRAME_MEMBERS_MAX || this.#heldBytes >= FRAME_BYTES_MAX
+      if (isFull || call.argument.length > MEMBER_BYTES_MAX) this.flush()
+      else if (count === 1) afterTick(this.#flushOrHold)
+    })
+  }
+
+  /** Sends the waiting calls, in one frame for each Raft group. */
+  flush(): void {
+    const held = this.#held
+    if (held.length === 0) return
+    this.#held = []
+    this.#heldBytes = 0
+    this.#timer?.cancel()
+    this.#timer = null
+    const parts = Map.groupBy(held, ({ call: { tenant } }) =>
+      tenant === undefined ? -1 : this.#routes.routeOfTenant(tenant),
+    )
+    const sent: Promise<unknown> = Promise.all(parts.values().map((part) => this.#send(part))).then(() => {
+      this.#frames.delete(sent)
+      if (this.#latest !== sent) return
+      this.#latest = null
+      // The callers of these frames continue first, so that their next calls join the waiting ones.
+      if (this.#held.length > 0) afterTick(this.#flushOrHold)
+    })
+    this.#frames.add(sent)
+    this.#latest = sent
+  }
+
+  /** Sends the waiting calls. Resolves once no call can be sent again, or returns null if that is already so. */
+  drain(): Promise<unknown> | null {
+    this.flush()
+    return this.#frames.size === 0 ? null : Promise.all(this.#frames)
+  }
+
+  readonly #flushOrHold = (): void => {
+    if (this.#latest === null) this.flush()
+    else if (this.#held.length > 0)
+      this.#timer ??= this.#transport.env.clock.setTimer(HOLD_MS, () => this.flush())
+  }
+
+  /** Resolves once every call is settled. Never rejects. */
+  async #send(part: readonly Held[]): Promise<unknown> {
+    let unanswered = part
+    try {
+      const calls = part.map(({ call }) => call)
+      const { answers, routes } = await this.#transport.call('procedureCalls', calls)
+      if (routes !== undefined) this.#routes.learn({ routes, shardKeys: [] })
+      for (const [at, answer] of answers.entries()) part[at]?.resolve(answer)
+      unanswered = part.slice(answers.length)
+    } catch (error) {
+      if (part.length === 1 || isFinal(error)) return part.map(({ reject }) => reject(error))
+    }
+    if (unanswered.length === 0) return null
+    // A node that has answered only the first calls has run out of time for the frame.
+    if (unanswered.length < part.length) return this.#send(unanswered)
+    return Promise.all(part.map((held) => this.#send([held])))
+  }
+}
