@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict'
 import { execFile, execFileSync } from 'node:child_process'
 import { mkdtemp, rm } from 'node:fs/promises'
+import { type AddressInfo, connect, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, type TestContext, test } from 'node:test'
@@ -171,6 +172,50 @@ test('databases and functions are imported, and skipped keys and databases are r
   assert.equal(second.code, 0, second.stderr)
   assert.match(second.stdout, /verified 1 key .*\nAlready present and equal: 1 key/)
   assert.deepEqual(await texts('get taken'), ['theirs'])
+})
+
+/** Forwards to the source, and closes the connection when a list's second page is requested for the `ordinal`th time. */
+async function interruptingUrl(t: TestContext, url: string, ordinal: number): Promise<string> {
+  const { port } = new URL(url)
+  let requests = 0
+  const proxy = createServer((client) => {
+    const server = connect(Number(port), '127.0.0.1')
+    const close = (): void => [client, server].forEach((socket) => void socket.destroy())
+    for (const socket of [client, server]) socket.on('error', close).on('close', close)
+    server.pipe(client)
+    client.on('data', (request) =>
+      request.includes('\r\n999\r\n') && ++requests === ordinal ? close() : server.write(request),
+    )
+  })
+  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
+  t.after(() => proxy.close())
+  return url.replace(/\d+$/, String((proxy.address() as AddressInfo).port))
+}
+
+test('an interrupted import leaves a large key absent or unchanged, and the next run completes it', async (t) => {
+  const keys = ['new', 'old', 'tagged{a}', 'untagged{}']
+  const data = keys.map((key) => ['rpush', key, ...numbers(1_200)])
+  const { source, url } = await openSource(t, 'redis-7.2', [...data, ['pexpireat', 'new', FAR_MS]])
+  await target.call('set', 'old', 'ours')
+  // The importer reads a key twice if the target has one of that name: to compare it, and to copy it.
+  for (const [key, ordinal] of [
+    ['new', 1],
+    ['old', 2],
+  ] as const) {
+    const { stderr } = await runImport(await interruptingUrl(t, url, ordinal), ['--replace', '--match', key])
+    assert.match(stderr, /can't import/)
+  }
+  assert.deepEqual(await texts('exists new', 'get old', 'dbsize'), ['0', 'ours', '3'])
+  const staged = JSON.stringify(await target.call('keys', '*')).match(/\w+:holdfast-import:\d+/g) ?? []
+  const lifetimes = await texts(...staged.map((key) => `ttl ${key}`))
+  assert.deepEqual(
+    lifetimes.map((seconds) => Number(seconds) > 0),
+    [true, true],
+  )
+  const result = await runImport(url, ['--replace'])
+  assert.equal(result.code, 0, result.stderr)
+  const checks = ['dbsize', ...keys.flatMap((key) => [`lrange ${key} 0 -1`, `pexpiretime ${key}`])].map(words)
+  assert.deepEqual(await target.pipeline(checks), await source.pipeline(checks))
 })
 
 test('a list that exceeds the transaction size limit is imported completely', FULL, async (t) => {

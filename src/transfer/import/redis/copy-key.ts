@@ -1,9 +1,11 @@
 /**
  * Copies one key with its expiry, then reads it back and compares digests. A small key is written in one
- * transaction. A large key is written page by page, and only one at a time, which bounds memory.
+ * transaction. A large key is written page by page under a staging name, and only one at a time, which bounds memory.
+ * It is renamed once it is complete, so an interruption leaves the target's key as it was.
  */
 import { createHash } from 'node:crypto'
 import type { ByteString } from '../../../base/bytes.ts'
+import { slotOf } from '../../../base/key-slot.ts'
 import { ReplyError } from '../../../client/resp-connection.ts'
 import { type Page, readExpiringHash, VALUE_TYPES, type ValueType } from './read-value.ts'
 import { type RespValue, type ServerConnection } from './server-connection.ts'
@@ -15,6 +17,8 @@ const PAGE_ITEMS = 500
 const PAGE_BYTES = 2 * 1024 * 1024
 /** Without PEXPIRETIME, an expiry is known only to within the time that the requests took. */
 const EXPIRY_TOLERANCE_MS = 2_000
+/** The staging key of an interrupted import expires this long after its last page. */
+const STAGING_TTL_MS = 3_600_000
 
 export type SourceFeatures = { readonly hasExpireTime: boolean; readonly hasFieldExpiry: boolean }
 
@@ -79,6 +83,18 @@ function startDroppingRepeats(found: Found): boolean {
   if (found.dropsRepeats || !['set', 'hash', 'zset'].includes(found.name)) return false
   found.dropsRepeats = true
   return true
+}
+
+/**
+ * The name is in the slot of `key`, because only a rename within a slot is cheap and stays in one group. It begins with `key`, so that
+ * an ACL pattern for the key's prefix covers it. A repeated import finds the same name, and replaces its contents.
+ */
+function stagingNameOf(key: ByteString): ByteString {
+  const slot = slotOf(key)
+  for (let number = 0; ; number++) {
+    const name = `${key}:holdfast-import:${number}`
+    if (slotOf(name) === slot) return name
+  }
 }
 
 export class KeyCopier {
@@ -167,9 +183,13 @@ export class KeyCopier {
     return hasExpireTime || time < 0 ? time : Date.now() + time
   }
 
-  #pages(server: ServerConnection, { key, name, type, pageItems, losses }: Found): AsyncIterable<Page> {
+  #pages(
+    server: ServerConnection,
+    { key, name, type, pageItems, losses }: Found,
+    destination: ByteString = key,
+  ): AsyncIterable<Page> {
     const { hasFieldExpiry } = this.#settings
-    const reading = { server, key, pageItems, loses: (what: string) => losses.add(what) }
+    const reading = { server, key, destination, pageItems, loses: (what: string) => losses.add(what) }
     return name === 'hash' && hasFieldExpiry ? readExpiringHash(reading) : type.read(reading)
   }
 
@@ -195,23 +215,26 @@ export class KeyCopier {
 
   /** Returns the digest of what it wrote. */
   async #write(found: Found, expiresMs: number): Promise<bigint> {
-    const { key, isSmall } = found
+    const { source, target, onProgress } = this.#settings
+    const { key } = found
+    const isStaged = !found.isSmall && found.name !== 'string'
+    const destination = isStaged ? stagingNameOf(key) : key
     const digest = new Digest(found)
-    let commands: (readonly ByteString[])[] = [['DEL', key]]
-    let hasWritten = false
+    let commands: (readonly ByteString[])[] = [['DEL', destination]]
     try {
-      for await (const page of this.#pages(this.#settings.source, found)) {
+      for await (const page of this.#pages(source, found, destination)) {
         digest.add(page)
         commands = commands.concat(page.commands)
-        if (isSmall || found.name === 'string') continue
-        await this.#transact(commands.splice(0))
-        hasWritten = true
-        this.#settings.onProgress()
+        if (!isStaged) continue
+        await this.#transact([...commands.splice(0), ['PEXPIRE', destination, String(STAGING_TTL_MS)]])
+        onProgress()
       }
-      if (expiresMs >= 0) commands.push(['PEXPIREAT', key, String(expiresMs)])
+      if (expiresMs >= 0) commands.push(['PEXPIREAT', destination, String(expiresMs)])
+      else if (isStaged) commands.push(['PERSIST', destination])
+      if (isStaged) commands.push(['RENAME', destination, key])
       await this.#transact(commands)
     } catch (error) {
-      if (hasWritten && error instanceof ReplyError) await this.#settings.target.call('DEL', key)
+      if (isStaged && error instanceof ReplyError) await target.tryCall('DEL', destination)
       throw error
     }
     return digest.value

@@ -18,6 +18,8 @@ export type Page = {
 export type Reading = {
   readonly server: ServerConnection
   readonly key: ByteString
+  /** The key that the commands write. */
+  readonly destination: ByteString
   readonly pageItems: number
   loses(what: string): void
 }
@@ -28,15 +30,15 @@ export type ValueType = {
   readonly read: (reading: Reading) => AsyncIterable<Page>
 }
 
-async function* readString({ server, key }: Reading): AsyncIterable<Page> {
+async function* readString({ server, key, destination }: Reading): AsyncIterable<Page> {
   const value = await server.call<ByteString | null>('GET', key)
-  if (value !== null) yield { commands: [['SET', key, value]], facts: [value] }
+  if (value !== null) yield { commands: [['SET', destination, value]], facts: [value] }
 }
 
-async function* readList({ server, key, pageItems }: Reading): AsyncIterable<Page> {
+async function* readList({ server, key, destination, pageItems }: Reading): AsyncIterable<Page> {
   for (let start = 0; ; start += pageItems) {
     const items = await server.call<ByteString[]>('LRANGE', key, String(start), String(start + pageItems - 1))
-    if (items.length > 0) yield { commands: [['RPUSH', key, ...items]], facts: [[start, items]] }
+    if (items.length > 0) yield { commands: [['RPUSH', destination, ...items]], facts: [[start, items]] }
     if (items.length < pageItems) return
   }
 }
@@ -59,17 +61,17 @@ async function* scan({ server, key, pageItems }: Reading, command: string): Asyn
 
 async function* readSet(reading: Reading): AsyncIterable<Page> {
   for await (const members of scan(reading, 'SSCAN'))
-    yield { commands: [['SADD', reading.key, ...members]], facts: members }
+    yield { commands: [['SADD', reading.destination, ...members]], facts: members }
 }
 
 async function* readHash(reading: Reading): AsyncIterable<Page> {
   for await (const items of scan(reading, 'HSCAN'))
-    yield { commands: [['HSET', reading.key, ...items]], facts: pairsOf(items) }
+    yield { commands: [['HSET', reading.destination, ...items]], facts: pairsOf(items) }
 }
 
 /** For Redis 7.4 and later. */
 export async function* readExpiringHash(reading: Reading): AsyncIterable<Page> {
-  const { server, key } = reading
+  const { server, key, destination } = reading
   for await (const items of scan(reading, 'HSCAN')) {
     const pairs = pairsOf(items)
     const ask = ['HPEXPIRETIME', key, 'FIELDS', String(pairs.length), ...pairs.map(([field]) => field)]
@@ -81,9 +83,9 @@ export async function* readExpiringHash(reading: Reading): AsyncIterable<Page> {
     if (fields.length === 0) continue
     const expiries = fields
       .filter(([, , time]) => time !== '-1')
-      .map(([field, , time]) => ['HPEXPIREAT', key, time, 'FIELDS', '1', field])
+      .map(([field, , time]) => ['HPEXPIREAT', destination, time, 'FIELDS', '1', field])
     yield {
-      commands: [['HSET', key, ...fields.flatMap(([field, value]) => [field, value])], ...expiries],
+      commands: [['HSET', destination, ...fields.flatMap(([field, value]) => [field, value])], ...expiries],
       facts: fields,
     }
   }
@@ -93,7 +95,7 @@ async function* readSortedSet(reading: Reading): AsyncIterable<Page> {
   for await (const items of scan(reading, 'ZSCAN')) {
     const pairs = pairsOf(items)
     yield {
-      commands: [['ZADD', reading.key, ...pairs.flatMap(([member, score]) => [score, member])]],
+      commands: [['ZADD', reading.destination, ...pairs.flatMap(([member, score]) => [score, member])]],
       // Normalize the scores, because servers print the same double with different numbers of digits.
       facts: pairs.map(([member, score]) => [member, String(Number(score.replace('inf', 'Infinity')))]),
     }
@@ -110,12 +112,12 @@ function option(name: string, value: RespValue | undefined): ByteString[] {
 }
 
 async function* readStream(reading: Reading): AsyncIterable<Page> {
-  const { server, key, pageItems } = reading
+  const { server, key, destination, pageItems } = reading
   // Create the stream through a temporary group, because a stream can exist without entries or groups.
   yield {
     commands: [
-      ['XGROUP', 'CREATE', key, 'import', '0', 'MKSTREAM'],
-      ['XGROUP', 'DESTROY', key, 'import'],
+      ['XGROUP', 'CREATE', destination, 'import', '0', 'MKSTREAM'],
+      ['XGROUP', 'DESTROY', destination, 'import'],
     ],
     facts: [],
   }
@@ -128,7 +130,7 @@ async function* readStream(reading: Reading): AsyncIterable<Page> {
       'COUNT',
       String(pageItems),
     )
-    yield { commands: entries.map(([id, fields]) => ['XADD', key, id, ...fields]), facts: entries }
+    yield { commands: entries.map(([id, fields]) => ['XADD', destination, id, ...fields]), facts: entries }
     start = entries.length < pageItems ? null : `(${entries.at(-1)?.[0]}`
   }
   const info = fieldsOf(await server.call('XINFO', 'STREAM', key))
@@ -137,20 +139,20 @@ async function* readStream(reading: Reading): AsyncIterable<Page> {
     ...option('ENTRIESADDED', info.get('entries-added')),
     ...option('MAXDELETEDID', info.get('max-deleted-entry-id')),
   ]
-  yield { commands: [['XSETID', key, lastId, ...history]], facts: [lastId] }
+  yield { commands: [['XSETID', destination, lastId, ...history]], facts: [lastId] }
   for (const group of await server.call<RespValue[]>('XINFO', 'GROUPS', key))
     yield* readGroup(reading, fieldsOf(group))
 }
 
 async function* readGroup(reading: Reading, info: Fields): AsyncIterable<Page> {
-  const { server, key, pageItems } = reading
+  const { server, key, destination, pageItems } = reading
   const [group, lastId] = [info.get('name') as ByteString, info.get('last-delivered-id') as ByteString]
   const consumers = await server.call<RespValue[]>('XINFO', 'CONSUMERS', key, group)
   const names = consumers.map((consumer) => fieldsOf(consumer).get('name') as ByteString)
   yield {
     commands: [
-      ['XGROUP', 'CREATE', key, group, lastId, ...option('ENTRIESREAD', info.get('entries-read'))],
-      ...names.map((name) => ['XGROUP', 'CREATECONSUMER', key, group, name]),
+      ['XGROUP', 'CREATE', destination, group, lastId, ...option('ENTRIESREAD', info.get('entries-read'))],
+      ...names.map((name) => ['XGROUP', 'CREATECONSUMER', destination, group, name]),
     ],
     facts: [[group, lastId, names.toSorted()]],
   }
@@ -162,7 +164,7 @@ async function* readGroup(reading: Reading, info: Fields): AsyncIterable<Page> {
     if (pending.length < page.length) reading.loses('its pending entries whose messages were deleted')
     yield {
       commands: pending.map(([id, consumer, idleMs, deliveries]) =>
-        ['XCLAIM', key, group, consumer, '0', id].concat(
+        ['XCLAIM', destination, group, consumer, '0', id].concat(
           'IDLE',
           idleMs,
           'RETRYCOUNT',

@@ -58,7 +58,7 @@ export class ServerConnection {
       throw storageError('connectionFailed', {
         message: `request to ${this.#name} failed: ${reason || 'cannot connect'}`,
         healsByItself: false,
-        hint: 'Check the address and run the import again. Equal keys are skipped; --replace completes a partly copied key.',
+        hint: 'Check the address and run the import again. It skips the keys that are already equal.',
       })
     }
   }
