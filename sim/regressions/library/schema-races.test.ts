@@ -5,6 +5,7 @@ import { test } from 'node:test'
 import type { Migration } from '../../../src/api/migration-types.ts'
 import { rowSource } from '../../../src/api/operations/row-encoding.ts'
 import { isNull } from '../../../src/api/operators.ts'
+import { storageError } from '../../../src/base/errors/errors.ts'
 import { NodeCatalog } from '../../../src/server/tables/catalog/table-catalog.ts'
 import { writeOnce } from '../../../src/server/tables/commits/write-once.ts'
 import { ShardReader } from '../../../src/server/tables/reader/shard-reader.ts'
@@ -13,7 +14,7 @@ import { insertRows } from '../../../src/server/tables/statements/write-rows.ts'
 import { ShardView } from '../../../src/state/tables/view/shard-view.ts'
 import type { SimCluster } from '../../cluster/sim-cluster.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
-import { createRequest } from '../../workloads/rows/row-messages.ts'
+import { createRequest, integersRequest } from '../../workloads/rows/row-messages.ts'
 import { SIM_SNAPSHOTS } from '../../workloads/snapshot-user.ts'
 import { runConnected } from './connect-scenario.ts'
 import { intercept } from './intercept.ts'
@@ -221,6 +222,38 @@ test('a backfill accepts the former name of a field, and a rebuild refuses it', 
     )
     assert.deepEqual(await old.get([1]), [{ id: 1, mail: 'a' }])
   }))
+
+for (const hasViews of [true, false])
+  test(`a partial upsert ${hasViews ? 'beside the views' : 'on a gateway'} revives no row of a partition whose drop was interrupted`, (t) =>
+    runConnected(SCENARIO, async ({ cluster, connect }) => {
+      const { milvus } = cluster.nodes[0]?.running ?? assert.fail('the node is not running')
+      const { tables } = await connect()
+      const rows = await tables.create('rows', { schema: { a: 'integer?', b: 'integer?' } })
+      const named = (partition_name: string) => ({ db_name: '', collection_name: 'rows', partition_name })
+      const upsert = (partition: string, row: Record<string, number>, partial_update = true) =>
+        milvus.execute('Upsert', {
+          ...integersRequest('rows', row),
+          ...named(partition),
+          partial_update,
+          field_ops: [],
+        })
+      for (const partition of ['kept', 'old']) await milvus.execute('CreatePartition', named(partition))
+      for (const [id, partition] of ['kept', 'old', 'old'].entries())
+        await upsert(partition, { id, a: 1, b: 1 }, false)
+      await rows.release()
+      intercept(t, [ShardRouter.prototype, 'ask', /"write"/], () => Promise.reject(storageError('noLeader')))
+      await assert.rejects(milvus.execute('DropPartition', named('old')), /may not all be removed/)
+      await rows.load()
+      if (!hasViews) t.mock.method(ShardReader.prototype, 'run', async () => null)
+      for (const id of [0, 1]) await upsert('', { id, a: 2 })
+      // This handle does not declare `b`, so its upsert keeps that field.
+      await tables.get('rows', { schema: { a: 'integer?' } }).upsert([{ id: 2, a: 2 }])
+      assert.deepEqual(await rows.get([0, 1, 2]), [
+        { id: 0, a: 2, b: 1 },
+        { id: 1, a: 2, b: null },
+        { id: 2, a: 2, b: null },
+      ])
+    }))
 
 test('a sharded collection is aggregated, backfilled in its partitions and rebuilt', () =>
   runConnected(SCENARIO, async ({ cluster, connect }) => {

@@ -54,6 +54,8 @@ function planStatements(
     const { table } = shard
     // A write may have to check or change the rows of parents and children, whose shards the frame lacks.
     if (method !== 'Query' && isLinked(table)) return null
+    // Only the gateway has confirmed its catalog, so only it can tell a dropped partition from a new one.
+    if (table.hasDroppedPartitions) return null
     const plan = planner(NO_NODE, table)
     if (!staysIn(plan, shard.number, tenant) || needsKeyGuards(plan)) return null
     statements.push(programStatementOf({ request, table, plan }, [plan.operationIn(shard)]))

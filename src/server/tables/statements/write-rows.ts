@@ -129,7 +129,19 @@ export function upsertRows(source: RowSource, options: UpsertOptions = {}): Plan
       requireLoaded(current)
       const own = rowsInShard(route, rows, number)
       const positions = route.byShard[number]
-      return { kind: 'merge', draft, rows: own, positions, partition, keepsPartitions, arrays, returned }
+      const merge = {
+        kind: 'merge',
+        draft,
+        rows: own,
+        positions,
+        partition,
+        keepsPartitions,
+        arrays,
+        returned,
+      } as const
+      return current.hasDroppedPartitions
+        ? { ...merge, livePartitions: tableLayoutOf(current).partitions }
+        : merge
     }
     return { ...whole, operationIn, infersTag: arrays.length > 0 }
   }

@@ -22,6 +22,20 @@ export function keptFields({ storedFields, dynamicField }: TableLayout, given: r
   return storedFields.filter((id) => given[slotOfField(id)] === undefined || id === dynamicField?.id)
 }
 
+/**
+ * The rows of a dropped partition remain if their deletion was interrupted, and a lookup by key finds them. Either the planner's catalog
+ * (`livePartitions`) or the executor's may be too old to list a new partition, so a partition counts as dropped only if both lack it.
+ */
+export function isInDroppedPartition(
+  { partitions }: TableLayout,
+  { partition }: RowVersion,
+  livePartitions: readonly number[] | undefined,
+): boolean {
+  return (
+    livePartitions !== undefined && !livePartitions.includes(partition) && !partitions.includes(partition)
+  )
+}
+
 export function partitionFor(
   { partitions }: TableLayout,
   stored: RowVersion,

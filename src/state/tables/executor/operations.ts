@@ -10,7 +10,7 @@ import { isOptional } from '../values/spread-column.ts'
 import { aggregateDraft } from './aggregate-draft.ts'
 import { admitUpdate, assigns, changesTo } from './assignments.ts'
 import type { Draft } from './draft.ts'
-import { keptFields, mergeObjects, partitionFor } from './kept-values.ts'
+import { isInDroppedPartition, keptFields, mergeObjects, partitionFor } from './kept-values.ts'
 import type { ArrayOperation, Effect, OperationOf, RowOperation } from './program.ts'
 import { KeyTaken, Rejection } from './rejection.ts'
 import { blockOfVersions, RowVersion, STEP_ROWS, TOMBSTONE, versionsOf } from './row-version.ts'
@@ -146,15 +146,18 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
 
 function* merge(draft: Draft, operation: OperationOf<'merge'>): Task<Effect> {
   const { table } = draft
-  const { arrays, positions, partition } = operation
+  const { arrays, positions, partition, livePartitions } = operation
   const kept = keptFields(table, operation.rows.values).map((id) => fieldIn(table, id))
   const required = kept.filter((field) => !isOptional(field)).map(({ name }) => name)
   const read = [table.key.id, ...idsOfFields(kept), ...arrays.map(([id]) => id)]
-  const present = yield* rowsByKey(draft, operation.rows, read, operation.keepsPartitions)
+  const needsPartitions = operation.keepsPartitions || livePartitions !== undefined
+  const present = yield* rowsByKey(draft, operation.rows, read, needsPartitions)
   const defaults = new RowVersion(EMPTY_BLOCK, 0, partition)
   const rows = versionsOf(operation.rows).map((given) => {
     const position = positions?.[given.at] ?? given.at
-    const stored = present.get(given.keyIn(table)) ?? defaults
+    const found = present.get(given.keyIn(table))
+    const stored =
+      found === undefined || isInDroppedPartition(table, found, livePartitions) ? defaults : found
     if (stored === defaults && required.length > 0)
       throw new Rejection(
         'parameterInvalid',
