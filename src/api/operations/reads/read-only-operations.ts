@@ -2,34 +2,23 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
-import { hasReason } from '../../../base/errors/reasons.ts'
 import { integerBetween, isString, listOf, optional, tupleOf } from '../../../base/json/json-shape.ts'
 import { randomHex } from '../../../env/random.ts'
-import {
-  type Action,
-  type Call,
-  databaseOf,
-  describedTable,
-  type OfTable,
-  readSignal,
-} from '../../../server/tables/call/call.ts'
+import { type Action, type Call, describedTable, type OfTable } from '../../../server/tables/call/call.ts'
 import { snapshotRequest } from '../../../server/tables/reader/open-snapshot.ts'
-import { fingerprintOf } from '../../../server/tables/reader/read-snapshots.ts'
 import { requireLoaded } from '../../../server/tables/reads/read-rows.ts'
 import { BriefReader, NOT_BRIEF } from '../../../server/tables/service/brief-reads.ts'
-import type { SnapshotUse, ViewReply, ViewRequest } from '../../../server/views/view-messages.ts'
 import { crossShardError } from '../../../state/tables/catalog/shard-rule.ts'
 import { SHARDS_MAX, type Table, tableWithId } from '../../../state/tables/catalog/tables.ts'
-import { primaryKeyOf, type ScalarValue } from '../../../state/tables/columns/schema.ts'
 import { bucketOf, type ShardValues } from '../../../state/tables/columns/sharding.ts'
 import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { parseShardId, shardId } from '../../../state/tables/shard/shard-records.ts'
-import { cellsIn } from '../../../state/tables/values/cells.ts'
 import { invalidArgument } from '../../arguments.ts'
 import type { OperationContext } from '../context.ts'
 import { type RowOperations, rowOperations } from '../row-operations.ts'
 import type { ReadClient, ServiceClient } from '../service-client.ts'
 import { valuesOfRead } from './read-options.ts'
+import { snapshotReader, snapshotUseOf } from './snapshot-reader.ts'
 
 /** `name`, `collection` and `shardValue` are those of the first read, which chose the group. */
 export type ReadToken = {
@@ -209,16 +198,6 @@ export function requireSnapshotId(
   })
 }
 
-export function snapshotUseOf(call: Call, id: string, table: Table, target: OfTable): SnapshotUse {
-  return {
-    step: 'read',
-    id,
-    database: databaseOf(call, target),
-    name: target.name,
-    fingerprint: fingerprintOf(table),
-  }
-}
-
 function tokenReader(call: Call, token: ReadToken, table: Table, target: OfTable): Call['reader'] {
   firstShard(token)
   const use = snapshotUseOf(call, token.id, table, target)
@@ -226,45 +205,4 @@ function tokenReader(call: Call, token: ReadToken, table: Table, target: OfTable
     ...use,
     id: requireSnapshotId(call, token, table, shard),
   }))
-}
-
-/** Reads one table from snapshots, on whichever nodes hold them. `snapshotOf` may refuse a shard. */
-export function snapshotReader(
-  call: Call,
-  table: Table,
-  snapshotOf: (shard: ByteString) => SnapshotUse,
-): Call['reader'] {
-  const { reader } = call
-  const ask = async (shard: ByteString, request: ViewRequest): Promise<ViewReply> => {
-    const snapshot = snapshotOf(shard)
-    const reply = await reader.ask(
-      shard,
-      { ...withoutKeyLookup(table, request), snapshot },
-      false,
-      readSignal(call),
-    )
-    if (reply.kind === 'refused' && hasReason(reply, 'snapshotLost'))
-      throw storageError('transactionExpired', { message: reply.message })
-    return reply
-  }
-  // The snapshot fixes the sequence, and only its holder can read it.
-  return {
-    ask,
-    askAt: ask,
-    nextSequence: async () => 1,
-    async run(request, targets, signal) {
-      if (request.kind !== 'forwarded') return null
-      return reader.run({ ...request, snapshot: snapshotOf(request.shard) }, targets, signal)
-    },
-    countDeleted: async () => null,
-  }
-}
-
-/** A `keys` request reads the current hash table of the primary keys, which may be ahead of the snapshot. */
-function withoutKeyLookup({ schema }: Table, request: ViewRequest): ViewRequest {
-  if (request.kind !== 'keys') return request
-  const { keys, ...rest } = request
-  const values = new Map([['ids', cellsIn(primaryKeyOf(schema), keys) as ScalarValue[]]])
-  const choice = { expression: `${primaryKeyOf(schema).name} in {ids}`, values, partitions: null }
-  return { ...rest, kind: 'query', choice, limit: Math.max(1, keys.length) }
 }

@@ -26,13 +26,8 @@ import type { TableLayout } from '../../../state/tables/executor/table.ts'
 import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { decodeByteString, EncodedValue, encodeIfPlain } from '../../../state/tables/values/value-codec.ts'
 import { FORWARDED_BYTES_MAX } from '../../arguments.ts'
-import {
-  type ReadToken,
-  requireCovered,
-  requireSnapshotId,
-  snapshotReader,
-  snapshotUseOf,
-} from '../reads/read-only-operations.ts'
+import { type ReadToken, requireCovered, requireSnapshotId } from '../reads/read-only-operations.ts'
+import { snapshotReader, snapshotUseOf } from '../reads/snapshot-reader.ts'
 import { planForwardedRelated, planRelatedProgram, type RelatedArguments } from './related-program.ts'
 
 export type RelatedOptions = {

@@ -55,7 +55,10 @@ export type TableParts = {
   readonly queues: FrameSink
   /** Orders the catalog changes that writes make, by table. */
   readonly catalogChanges: Latches
-  readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'run' | 'nextSequence' | 'countDeleted'>
+  readonly reader: Pick<ShardReader, 'ask' | 'askAt' | 'run' | 'nextSequence' | 'countDeleted'> & {
+    /** Set if all requests to a shard see the same rows. */
+    readonly isSnapshot?: true
+  }
   readonly openSnapshot: ShardReader['openSnapshot']
   readonly recentReads: RecentReads
   readonly router: ShardRouter
