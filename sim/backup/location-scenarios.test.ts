@@ -4,6 +4,7 @@ import { test } from 'node:test'
 import { LEASE_MS, TAKEOVER_MS } from '../../src/server/backup/lease/writer-lease.ts'
 import { proofStateOf } from '../../src/server/backup/service/describe-proof.ts'
 import { findNotReady } from '../../src/server/monitoring/http/http-routes.ts'
+import { CutCoordinator } from '../../src/server/routing/cut/cut-coordinator.ts'
 import { faultsOf, isUpload, prepare, sessionOf, statusOf, unreachable } from './handover-fixture.ts'
 import type { StoreCall } from './instances.ts'
 
@@ -18,6 +19,15 @@ test('a crash loses no row, and skips no ID', async () => {
     world.kill(instance)
   }
   assert(rows.every(({ id }) => id < 2 ** 30))
+})
+
+test('an instance starts from backups without a cut, because the archive completes them', async (t) => {
+  t.mock.method(CutCoordinator.prototype, 'pause', async () => null)
+  const { world, first, row, rowsOf, manifests } = await prepare()
+  await world.settle(first.db?.backup({}) ?? assert.fail())
+  assert.deepEqual(new Set((await manifests()).map(({ isConsistent }) => isConsistent)), new Set([false]))
+  world.kill(first)
+  assert.deepEqual(await rowsOf(await world.deploy()), [row])
 })
 
 test('a host that returns with its directory serves the newest data', async () => {

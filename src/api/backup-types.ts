@@ -20,6 +20,6 @@ export type BackupInfo = {
    * before that one began.
    */
   readonly isConsistent?: boolean
-  /** The backup can be restored, but it has no consistent cut, or a later step such as deleting expired backups failed. */
+  /** The backup is stored, but it has no consistent cut, or a later step such as deleting expired backups failed. */
   readonly warning: string | null
 }

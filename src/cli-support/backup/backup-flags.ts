@@ -16,13 +16,18 @@ export type HistoryFlags = StoreFlags & { readonly cluster?: string; readonly li
 
 export type VerifyFlags = StoreFlags & { readonly cluster?: string }
 
-export type PromoteFlags = StoreFlags & { readonly cluster?: string; readonly dataDir?: string }
+export type PromoteFlags = StoreFlags & {
+  readonly cluster?: string
+  readonly dataDir?: string
+  readonly allowInconsistent?: true
+}
 
 export type RestoreFlags = StoreFlags &
   NodeFlags & {
     readonly name?: string
     readonly at?: string
     readonly ignoreClockSkew?: true
+    readonly allowInconsistent?: true
     readonly cluster?: string
     readonly follow?: true
     readonly nodeId?: string

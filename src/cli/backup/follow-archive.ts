@@ -30,8 +30,11 @@ import { PrimaryTracker } from './primary-tracker.ts'
 import {
   FILE_POLL_MS,
   type Followed,
+  formatRequest,
   PROMOTE_FILE,
   type Promotion,
+  type PromotionRequest,
+  parseRequest,
   STANDBY_FILE,
   type StandbyRecord,
 } from './standby-record.ts'
@@ -62,14 +65,15 @@ export function promotionRefused(message: string): Error {
   })
 }
 
-/** Returns after the promotion, with the history and the time that were reached. */
+/** Returns after the promotion, with the history and the time that were reached. With `atOnce`, it waits for no request. */
 export async function followArchive(
   request: FollowRequest,
   context: CommandContext,
-  promotesAtOnce = false,
+  atOnce?: PromotionRequest,
 ): Promise<{ readonly clusterId: string; readonly reachedMs: number }> {
   const { source, dataDir, ...followed } = request
   const { clusterId, nodeId } = followed
+  const promotesAtOnce = atOnce !== undefined
   if (!promotesAtOnce && (await new Archive(source, clusterId).bounds()) === null) {
     throw storageError('backupNotFound', {
       message: `cluster ${clusterId} has no log archive in ${source.store.location}`,
@@ -107,7 +111,7 @@ export async function followArchive(
     })
     if (promotesAtOnce && standby.reachedMs === null)
       await refuse(`cluster ${clusterId} has no backup in ${source.store.location}`)
-    if (promotesAtOnce) await writeFile(trigger, '')
+    if (promotesAtOnce) await writeFile(trigger, formatRequest(atOnce))
     const promotion = await untilPromoted({ standby, tracker, trigger, save, refuse }, context)
     await save({ promotion })
     await finishRestore(world, state, identity)
@@ -147,7 +151,9 @@ async function untilPromoted(
   for (;;) {
     // Check for the trigger file before catching up, so that the last pass includes everything archived before the promotion.
     const isPromoted = existsSync(trigger)
-    const wanted = (isPromoted && (await readFile(trigger, 'utf8')).trim()) || undefined
+    const { cluster: wanted, allowInconsistent } = isPromoted
+      ? parseRequest(await readFile(trigger, 'utf8'))
+      : {}
     const problem = await poll(isPromoted, wanted).then(() => null, toStorageError)
     if (problem !== null && FATAL_ERRORS.includes(problem.name)) throw problem
     const { reachedMs } = standby
@@ -166,6 +172,8 @@ async function untilPromoted(
     }
     const refusal = isPromoted ? tracker.refusal(wanted) : null
     if (refusal !== null) await refuse(refusal)
+    else if (isPromoted && reachedMs !== null && standby.hasFailedCut && allowInconsistent !== true)
+      await refuse(`at ${isoTime(reachedMs)}, ${NO_CUT}; --allow-inconsistent promotes that state`)
     else if (isPromoted && reachedMs !== null) {
       const stale = problem === null ? '' : `warning: later writes may be missing: ${problem.message}\n`
       const inconsistent = standby.lacksCut ? `warning: ${NO_CUT}\n` : ''

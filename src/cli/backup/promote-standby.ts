@@ -22,6 +22,7 @@ import { hasProvisionalId, IDENTITY_FILE, RESTORING_FILE, readIdentity } from '.
 import { chooseFollowed, followArchive, promotionRefused } from './follow-archive.ts'
 import {
   FILE_POLL_MS,
+  formatRequest,
   PROMOTE_FILE,
   type Promotion,
   STANDBY_FILE,
@@ -56,11 +57,11 @@ export async function promoteStandby(flags: PromoteFlags, context: CommandContex
 /** Returns when the standby has exited. */
 async function promoteRunning(
   directory: string,
-  { cluster }: PromoteFlags,
+  flags: PromoteFlags,
   context: CommandContext,
 ): Promise<void> {
   const trigger = join(directory, PROMOTE_FILE)
-  await writeFile(`${trigger}.tmp`, cluster ?? '')
+  await writeFile(`${trigger}.tmp`, formatRequest(flags))
   await rename(`${trigger}.tmp`, trigger)
   // The standby unlocks the directory last, so a node can start on it as soon as this command returns.
   for (let polls = 1; await isLocked(directory, context); polls++) {
@@ -85,7 +86,8 @@ async function promoteStopped(dataDir: string, flags: PromoteFlags, context: Com
       clusterId === undefined || flags.cluster !== undefined
         ? await chooseFollowed(source, flags.cluster)
         : { clusterId }
-    await followArchive({ ...record, ...chosen, url, keyFile, nodeId, source, dataDir }, context, true)
+    const request = { ...record, ...chosen, url, keyFile, nodeId, source, dataDir }
+    await followArchive(request, context, { allowInconsistent: flags.allowInconsistent })
   })
 }
 

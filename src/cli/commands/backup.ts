@@ -50,6 +50,10 @@ export function addBackupCommand(
       'restore the state at this time, such as 2026-12-17T18:00:00Z; without an archive, the newest backup before it',
     )
     .option('--ignore-clock-skew', 'reach the time of --at even if that may not be a consistent cut')
+    .option(
+      '--allow-inconsistent',
+      'restore a state even if its groups were not captured at one consistent cut',
+    )
     .option('--cluster <ID>', 'cluster to restore, if several share the location')
     .option('--follow', 'keep the directory current from the archive until holdfast backup promote')
     .option('--node-id <ID>', 'ID of the new node (default: the node-id option, here or at the first start)')
@@ -67,6 +71,10 @@ export function addBackupCommand(
     )
     .option('--data-dir <PATH>', "the standby's data directory (default: the data-dir option)")
     .option('--cluster <ID>', "history to promote, if the primary's has branched")
+    .option(
+      '--allow-inconsistent',
+      'promote a state even if its groups were not captured at one consistent cut',
+    )
     .option(
       '--from <URL>',
       'backup location of a stopped standby (default: the one it recorded, or the backup-to option)',

@@ -45,9 +45,7 @@ const ACTIONS: Readonly<Record<SnapshotAction, Run>> = {
       id,
       name,
       collection: table,
-      warning,
     } = await session.ask<SnapshotInfo>('create', database, ...args, description)
-    if (warning !== undefined) session.context.writeError(`warning: ${warning}\n`)
     const snapshot = await session.follow(
       () => session.ask<SnapshotDetails>('describe', database, table, String(id)),
       ({ state, problem }) => (state === 'PENDING' && problem === '' ? 'exporting' : null),

@@ -12,11 +12,12 @@ import { findCandidates } from '../../server/backup/restore/newest-state.ts'
 import { firstPlan } from '../../server/backup/restore/plan-restores.ts'
 import type { RestorePlan } from '../../server/backup/restore/replay-plan.ts'
 
-/** What the operator chose with `--name`, `--cluster` and `--ignore-clock-skew`. */
+/** What the operator chose with `--name`, `--cluster`, `--ignore-clock-skew` and `--allow-inconsistent`. */
 export type RestoreChoice = {
   readonly name?: string | undefined
   readonly cluster?: string | undefined
   readonly ignoreClockSkew?: boolean | undefined
+  readonly allowInconsistent?: boolean | undefined
 }
 
 /** Selects the restore plan, and checks the encryption key. */
@@ -37,7 +38,7 @@ export async function chooseRestore(
  */
 export async function findRestore(
   source: RunSource,
-  { cluster, ignoreClockSkew }: RestoreChoice,
+  { cluster, ignoreClockSkew, allowInconsistent }: RestoreChoice,
   atMs: number,
   usesArchive: boolean,
 ): Promise<RestorePlan> {
@@ -48,6 +49,7 @@ export async function findRestore(
     atMs,
     nowMs: Date.now(),
     ignoresSkew: ignoreClockSkew,
+    allowsInconsistent: allowInconsistent,
     replays: usesArchive ? undefined : 'never',
   })
   return plan ?? assert.fail('the chosen history has a backup at or before that time')

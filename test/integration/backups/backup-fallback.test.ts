@@ -5,7 +5,11 @@ import { cp, mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout } from 'node:timers/promises'
+import { pathToFileURL } from 'node:url'
+import { followArchive } from '../../../src/cli/backup/follow-archive.ts'
+import type { CommandContext } from '../../../src/cli-support/command-context.ts'
 import { open } from '../../../src/index.ts'
+import { withSource } from '../../../src/runtime/restore/open-source.ts'
 import { manifestObject } from '../../../src/server/backup/format/backup-objects.ts'
 import { decodeManifest, encodeManifest } from '../../../src/server/backup/format/manifest.ts'
 import { withClients } from '../../compatibility/fixtures/clients.ts'
@@ -120,7 +124,7 @@ test(
   },
 )
 
-test('the automatic restore and that of a collection warn of a backup without a cut', OPTIONS, async (t) => {
+test('a backup without a cut is restored only with the consent of the operator', OPTIONS, async (t) => {
   const { data, store, start } = await prepare(t)
   const db = await open({ dataDir: data, settings: { 'node-id': 'solo' } })
   await db.tables.create('rows', {})
@@ -129,16 +133,37 @@ test('the automatic restore and that of a collection warn of a backup without a 
   const path = join(store, manifestObject(name))
   const manifest = decodeManifest(await readFile(path), store, manifestObject(name))
   await writeFile(path, encodeManifest({ ...manifest, isConsistent: false }, null))
-  await corruptWal(data, await startNodeProcess(t, data))
-  const node = await start()
-  await untilServingAfter(node, data, RESTORED)
-  const flags = ['--from', store, '--name', name, '--table=rows', '--to=copy', '--data-dir', data]
-  const { code, err } = await runHoldfast(t, ['backup', 'restore', ...flags])
-  assert.equal(code, 0, err)
-  assert.deepEqual(
-    [node.err(), err].map((log) => log.includes('consistent cut')),
-    [true, true],
+  const expect = async (code: number, pattern: RegExp, ...args: string[]): Promise<void> => {
+    const result = await runHoldfast(t, ['backup', ...args, '--from', store])
+    assert.equal(result.code, code, result.err)
+    assert.match(result.err, pattern)
+  }
+  const [refused, warned] = [/consistent cut.*--allow-inconsistent/s, /warning: .*consistent cut/]
+  const restore = ['restore', '--data-dir', `${data}-restored`]
+  await expect(1, refused, ...restore)
+  await expect(0, warned, ...restore, '--allow-inconsistent')
+
+  // A refused promotion leaves the directory of a stopped standby.
+  const standby = {
+    dataDir: `${data}-standby`,
+    url: pathToFileURL(store).href,
+    keyFile: null,
+    clusterId: manifest.clusterId,
+    nodeId: null,
+  }
+  const context = { processId: process.pid, writeError: (_text) => {} } as CommandContext
+  await assert.rejects(
+    withSource(standby.url, null, (source) => followArchive({ ...standby, source }, context, {})),
+    refused,
   )
+  await expect(0, warned, 'promote', '--data-dir', standby.dataDir, '--allow-inconsistent')
+
+  const first = await startNodeProcess(t, data)
+  await expect(0, warned, 'restore', '--name', name, '--table=rows', '--to=copy', '--data-dir', data)
+  await corruptWal(data, first)
+  const node = await start()
+  await untilServingAfter(node, data, /no backup was restored|restored a backup/)
+  assert.match(node.err(), /consistent cut.*no backup was restored/)
 })
 
 test('without a usable backup nothing is replaced', OPTIONS, async (t) => {

@@ -17,6 +17,7 @@ import { manifestsOf, type StoredBackup } from '../format/retention-rules.ts'
 import type { Watermark } from '../format/writer-record.ts'
 import type { RunSource } from '../objects/run-reader.ts'
 import { planByPositions, planReplay, planRestore, type RestorePlan } from './replay-plan.ts'
+import { requireCut } from './require-cut.ts'
 
 /**
  * A replay can fail because of its backup, so the planner repeats it on an earlier one. After this many failures it blames the archive,
@@ -40,11 +41,13 @@ export type RestoreGoal = {
   /** The present time, which exposes objects that are dated in the future. */
   readonly nowMs?: number
   readonly ignoresSkew?: boolean | undefined
+  /** Accepts a state that is not a consistent cut. Otherwise the planner throws when the next plan ends at one. */
+  readonly allowsInconsistent?: boolean | undefined
   /** Whether a plan replays the archive. By default it does, unless a backup alone has later writes. */
   readonly replays?: 'always' | 'never' | undefined
   /** Set if holders of the writer's lease write the history. Every plan then replays the archive to the watermark or beyond. */
   readonly watermark?: Watermark | null
-  /** Restores only this group, so damage to the others does not count. */
+  /** Restores only this group, so damage to the others does not count, and no cut is needed. */
   readonly group?: number
   /** The caller appends to this list before it asks for the next plan. */
   readonly found?: readonly Damage[]
@@ -88,6 +91,7 @@ export async function* planRestores(
       plan = { ...sound, reachedMs, bypassed: { backup: plan.manifest.name, reason: mark.message } }
     }
     if (acceptedLoss === 'none' && !losesNothing(plan, newest)) return
+    if (group === undefined && goal.allowsInconsistent !== true) await requireCut(archive, usable, plan)
     yield plan
     const failed = plan.replay === null ? failedAlone : failedReplays
     failed.add(plan.manifest)

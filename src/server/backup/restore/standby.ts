@@ -18,6 +18,7 @@ import { type RunSource, verifyRuns } from '../objects/run-reader.ts'
 import { findEndAfter, POLLS_PER_LISTING } from './follow-archive.ts'
 import { firstPlan } from './plan-restores.ts'
 import { firstNeeded, isBaseOf, lacksCut, type RestorePlan, replayTo } from './replay-plan.ts'
+import { hasFailedCut } from './require-cut.ts'
 import { listPeriods } from './restorable-periods.ts'
 import type { RestoredState } from './restored-state.ts'
 
@@ -75,6 +76,12 @@ export class Standby {
   get lacksCut(): boolean {
     const saved = this.#backup ?? this.#point
     return saved !== null && lacksCut(saved)
+  }
+
+  /** Whether that is because a cut has failed. A promotion then needs the operator's consent. */
+  get hasFailedCut(): boolean {
+    const saved = this.#backup ?? this.#point
+    return saved !== null && hasFailedCut(saved)
   }
 
   /**
@@ -194,7 +201,11 @@ export class Standby {
   /** A standby follows as far as it can, and `catchUp` reports the writes that it then lacks. */
   async #plan(history: string, replays?: 'always'): Promise<RestorePlan | null> {
     const goal = { history, acceptedLoss: 'ofFailedPlans', replays, found: this.#backupDamage } as const
-    return firstPlan(this.#source, await listBackups(this.#source.store), goal)
+    // Only the state at the promotion needs a cut.
+    return firstPlan(this.#source, await listBackups(this.#source.store), {
+      ...goal,
+      allowsInconsistent: true,
+    })
   }
 
   /** Omits the backups that are known to be damaged. */

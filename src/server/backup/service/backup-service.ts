@@ -33,6 +33,7 @@ import { headsOf, readFamily } from '../format/succession.ts'
 import { type FrozenGroups, freezeGroups } from '../freeze/frozen-groups.ts'
 import type { FrozenReplica } from '../freeze/frozen-replica.ts'
 import type { RunSource } from '../objects/run-reader.ts'
+import { hasFailedCut } from '../restore/require-cut.ts'
 import { expireArchive, expireStagedRestores } from '../retention/expire-archive.ts'
 import { expirePredecessors } from '../retention/expire-predecessors.ts'
 import type { HistoryOwner } from './backup-history-owner.ts'
@@ -53,7 +54,7 @@ const POLL_MS_MIN = 500
 const LEADER_POLL_MS = 500
 /** How often the node lists the backups while none is due. */
 const WATCH_MS = 60_000
-/** The retry delay after a failed scheduled backup. */
+/** The retry delay after a scheduled backup that has failed, or after any backup that has no consistent cut. */
 const RETRY_MS = 5 * 60_000
 /** The default interval is at least this multiple of a backup's duration, so that backups run at most a third of the time. */
 const INTERVAL_DURATIONS_MIN = 3
@@ -263,7 +264,11 @@ export class BackupService {
       if (url === this.#parts.options.to)
         this.#durationsMs = [this.#durationsMs[1], Math.ceil(this.#last.tookMs)]
       logger.info('backup completed', { ...this.#last })
-      if (this.#last.isConsistent === false) logger.warning(NO_CUT, { backup: this.#last.name })
+      if (this.#last.isConsistent === false) {
+        logger.warning(NO_CUT, { backup: this.#last.name })
+        // Check the schedule again, because the next backup is now due sooner.
+        this.#dueMs = 0
+      }
       for (const { message: reason } of outcome.damage)
         logger.error('the previous backup is damaged, so this one is full', { reason })
       if (outcome.problem !== null)
@@ -461,12 +466,14 @@ export class BackupService {
     const own = manifestsOf(stored, id)
     const nowMs = clock.wallMs()
     const newest = own.filter(({ madeMs }) => madeMs < nowMs + options.intervalMs).at(-1)
+    if (newest === undefined) return 0
+    const intervalMs = hasFailedCut(newest) ? Math.min(RETRY_MS, this.#intervalMs) : this.#intervalMs
     // An unreadable archive of a related history must not prevent a due backup.
-    if (newest === undefined || newest.madeMs + this.#intervalMs <= nowMs) return 0
+    if (newest.madeMs + intervalMs <= nowMs) return 0
     if (newestBackup(own, Number.POSITIVE_INFINITY)?.name === this.#prover.damagedBackup) return 0
     // A backup shows that an idle cluster is still running.
     if (!(await this.#checkSuccession({ store, codec }, stored, id))) return 0
-    return Math.min(newest.madeMs + this.#intervalMs - nowMs, options.intervalMs)
+    return Math.min(newest.madeMs + intervalMs - nowMs, options.intervalMs)
   }
 }
 

@@ -5,6 +5,7 @@
  */
 
 import { FIRST_BUCKET_SLOT, isBucketed } from '../../../base/buckets.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import { hasReason } from '../../../base/errors/reasons.ts'
 import { slotOf } from '../../../base/key-slot.ts'
 import { placementOf } from '../../../state/tables/catalog/hash-tag.ts'
@@ -27,7 +28,6 @@ import {
   type TableSnapshotState,
   visibleSnapshot,
 } from '../../../state/tables/snapshot/snapshot-state.ts'
-import { NO_CUT } from '../../routing/cut/cut-coordinator.ts'
 import type { SnapshotCalls, SnapshotRef, TableRef } from '../../tables/call/snapshot-calls.ts'
 import type {
   GarbageReport,
@@ -106,7 +106,10 @@ export class SnapshotApi implements SnapshotCalls {
     stores.assertWritable()
     const { id: tableId, shardCount } = table
     const id = await catalog.allocate({ kind: 'begin', name: ref.name, description, collectionId: tableId })
-    const noCut = new Error(NO_CUT)
+    const noCut = storageError('groupUnavailable', {
+      message: `snapshot ${ref.name} was not created: its shards could not be captured at one consistent cut`,
+      hint: 'Try again once every group has a responsive leader. holdfast status lists the groups.',
+    })
     try {
       const shards = shardsOf({ collectionId: tableId, shardCount })
       const isConsistent = shardCount === 1 || (await pinAtCut(this.#context, shards, id, attempt - 1))
@@ -117,12 +120,9 @@ export class SnapshotApi implements SnapshotCalls {
         throw invalid(
           worded`snapshot ${ref.name} was not created: the ${TABLE} was dropped, or the request timed out`,
         )
-      if (!isConsistent && this.#context.cuts.mayRetry(attempt - 1)) throw noCut
+      if (!isConsistent) throw noCut
       const catalogs = { tables, state: await catalog.change({ kind: 'capture', snapshot: id }) }
-      const info = this.#info(catalogs, requireSnapshot(catalogs, { ...ref, name: String(id) }), ref)
-      if (isConsistent) return info
-      logger.warning(NO_CUT, { snapshot: id })
-      return { ...info, warning: NO_CUT }
+      return this.#info(catalogs, requireSnapshot(catalogs, { ...ref, name: String(id) }), ref)
     } catch (error) {
       catalog
         .change({ kind: 'abandon', snapshot: id })

@@ -79,7 +79,7 @@ export class CutCoordinator {
     })
   }
 
-  /** Whether a caller without a cut should try again. If not, it keeps its result and reports `NO_CUT`. */
+  /** Whether a backup or an archive round without a cut should try again. If not, it keeps its result and reports `NO_CUT`. */
   mayRetry(retries: number): boolean {
     return retries < RETRIES_MAX
   }

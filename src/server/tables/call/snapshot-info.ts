@@ -23,8 +23,6 @@ export type SnapshotInfo = {
   readonly pins: readonly { readonly id: number; readonly expiresMs: number | null }[]
   /** Set if the table was dropped: when the snapshot will be deleted, unless it is pinned. */
   readonly expiresMs: number | null
-  /** Only in the result of creating a snapshot, if its shards were not captured at one consistent cut. */
-  readonly warning?: string
 }
 
 export type SnapshotDetails = SnapshotInfo & { readonly partitions: readonly string[] }
