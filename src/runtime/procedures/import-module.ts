@@ -4,10 +4,19 @@ import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { registerHooks } from 'node:module'
 import { pathToFileURL } from 'node:url'
+import { workerUrl } from '../../env-node/worker-url.ts'
 
 const HASH_CHARS = 16
 /** The node's own files are left out, because the thread has loaded some of them before. */
 export const OWN_FILES: string = new URL('../../', import.meta.url).href
+/**
+ * The module gets the node's own package. It therefore needs no installation beside it, and still matches the node's release after
+ * an upgrade.
+ */
+const OWN_ENTRIES: ReadonlyMap<string, URL> = new Map([
+  ['holdfast', workerUrl(import.meta.url, '../../index')],
+  ['holdfast/connect', workerUrl(import.meta.url, '../../connect')],
+])
 
 /**
  * The hash covers the contents of the file and of all files that it imports while it loads, including packages. It covers no
@@ -18,6 +27,10 @@ export async function importModule(
 ): Promise<{ readonly exports: object; readonly hash: string }> {
   const digests = new Set<string>()
   const hooks = registerHooks({
+    resolve(specifier, context, nextResolve) {
+      const own = OWN_ENTRIES.get(specifier)
+      return own === undefined ? nextResolve(specifier, context) : { url: own.href, shortCircuit: true }
+    },
     load(url, context, nextLoad) {
       const loaded = nextLoad(url, context)
       if (url.startsWith('file:') && !url.startsWith(OWN_FILES))

@@ -48,6 +48,21 @@ test('open() runs the module for all handles, also those of a shared directory',
   )
 })
 
+test("a module imports the node's own package, which need not be installed beside it", HANG, async (t) => {
+  const directory = await temporaryDirectory(t)
+  const procedures = join(directory, 'module.mjs')
+  await writeFile(join(directory, 'required.cjs'), "module.exports = require('holdfast')")
+  await writeFile(
+    procedures,
+    `import { procedure } from 'holdfast/connect'
+    import required from './required.cjs'
+    export const isSame = procedure({ tables: { a: {} } }, () => required.procedure === procedure)`,
+  )
+  await using db = await open({ dataDir: ':memory:', procedures, onLog })
+  await db.tables.create('a', { schema: { n: 'integer' } })
+  assert.equal(await db.procedures.call('isSame'), true)
+})
+
 test('a node refuses to start with a broken module', HANG, async (t) => {
   const directory = await temporaryDirectory(t)
   const sources: readonly (readonly [string, RegExp])[] = [
