@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { pathToFileURL } from 'node:url'
-import { readManualProgram } from '../library-manual.ts'
+import { readManualFiles, readManualProgram } from '../library-manual.ts'
 
 for (const page of [
   'keys.md',
@@ -22,6 +22,7 @@ for (const page of [
   'migrations.md',
   'constraints.md',
   'transactions.md',
+  'procedures.md',
   'relations.md',
   'reports.md',
   'sharded-tables.md',
@@ -32,10 +33,9 @@ for (const page of [
     const cwd = mkdtempSync(join(tmpdir(), 'holdfast-manual-'))
     t.after(() => rmSync(cwd, { recursive: true }))
     const source = JSON.stringify(new URL('../../../src/index.ts', import.meta.url))
-    writeFileSync(
-      join(cwd, 'manual.mts'),
-      readManualProgram(page).replaceAll("from 'holdfast'", `from ${source}`),
-    )
+    const files = { ...readManualFiles(page), 'manual.mts': readManualProgram(page) }
+    for (const [name, text] of Object.entries(files))
+      writeFileSync(join(cwd, name), text.replaceAll(/from 'holdfast(\/connect)?'/g, `from ${source}`))
     const backups = join(cwd, 'backups')
     mkdirSync(backups)
     const env = { TMPDIR: tmpdir(), BACKUP_URL: pathToFileURL(backups).href }

@@ -34,6 +34,7 @@ import {
   scratch,
 } from './installations.ts'
 import { checkNext } from './next-application.ts'
+import { checkProcedures } from './procedures.ts'
 import { checkJest, checkVitest } from './runner-recipes.ts'
 import { checkSelfRestore } from './self-restore.ts'
 import { checkTimeouts } from './timeouts.ts'
@@ -181,6 +182,9 @@ describe('the installed package', { concurrency: 3 }, () => {
 
   it('open() restores an empty or corrupt directory, and a restore drill passes', async () =>
     checkSelfRestore(await installed(OLDEST)))
+
+  it('the procedures of the guide compile, and run under open() and as a bundle in a server', async () =>
+    checkProcedures(await installed(OLDEST)))
 
   it('timeouts fire after a garbage collection', async () => checkTimeouts(await installed(OLDEST)))
 
