@@ -36,7 +36,7 @@ const SHORT_RANGE_BYTES = 128
 
 /** `crc32` of the range [from, to). Optimised for short ranges, which most peer frames are. */
 export function crc32OfRange(bytes: Uint8Array, from: number, to: number, seed: number = 0): number {
-  assert(from >= 0 && from <= to && to <= bytes.length)
+  if (!(from >= 0 && from <= to && to <= bytes.length)) assert.fail('the range is outside the bytes')
   if (to - from > SHORT_RANGE_BYTES)
     return zlibCrc32(to - from === bytes.length ? bytes : bytes.subarray(from, to), seed)
   let crc = ~seed

@@ -134,7 +134,7 @@ export class RaftLog {
 
   /** Payload bytes of the entries after `from` up to and including `to`. */
   bytesBetween(from: LogIndex, to: LogIndex): number {
-    assert(from <= to)
+    if (from > to) assert.fail('the range of entries is reversed')
     return this.#sumAt(to) - this.#sumAt(from)
   }
 

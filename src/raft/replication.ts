@@ -89,7 +89,7 @@ function removePeers(core: Core): void {
 
 /** Sends each peer as many appends as flow control allows. */
 export function flushAppends(core: Core): void {
-  assert(core.role === 'leader')
+  if (core.role !== 'leader') assert.fail('only a leader sends appends')
   if (core.roundNeeded) {
     core.roundNeeded = false
     core.round++

@@ -118,7 +118,7 @@ export function encodeScalar(reply: Reply, protocol: RespVersion): ByteString | 
 }
 
 function appendNested(reply: Reply, protocol: RespVersion, append: Append, depth: number): void {
-  assert(depth < MAX_REPLY_DEPTH, 'reply nested too deeply')
+  if (depth >= MAX_REPLY_DEPTH) assert.fail('reply nested too deeply')
   const scalar = encodeScalar(reply, protocol)
   if (scalar !== null) {
     append(scalar)

@@ -388,7 +388,8 @@ export class ValueCache {
 
   #segmentAt(location: number): Segment | LongValue {
     const segment = this.#segments[location >>> UNIT_BITS]
-    assert(segment !== null && segment !== undefined, 'the value cache index refers to a missing entry')
+    if (segment === null || segment === undefined)
+      assert.fail('the value cache index refers to a missing entry')
     return segment
   }
 }

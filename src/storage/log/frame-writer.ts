@@ -229,7 +229,7 @@ export class FrameWriter {
   }
 
   #varint(value: number): void {
-    assert(value >= 0 && Number.isSafeInteger(value), 'not an unsigned safe integer')
+    if (value < 0 || !Number.isSafeInteger(value)) assert.fail('not an unsigned safe integer')
     let rest = value
     while (rest > 0x7fff_ffff) {
       this.#buffer[this.#at++] = (rest & 0x7f) | 0x80

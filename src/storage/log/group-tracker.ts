@@ -60,7 +60,7 @@ export class GroupTracker {
     // Each sector needs one tag byte. The bytes that tags replace move to the end of the frame, where their sectors need tags
     // too.
     bytes += Math.ceil(bytes / 256)
-    assert(bytes <= FRAME_BYTES_MAX / 2, `an append of ${bytes} bytes`)
+    if (bytes > FRAME_BYTES_MAX / 2) assert.fail(`an append of ${bytes} bytes`)
     return bytes
   }
 
@@ -143,9 +143,9 @@ export class GroupTracker {
     const index = this.#indexOf(group)
     const before = index.hardState
     const { term, vote } = hardState
-    assert(before === null || term >= before.term, `group ${group}: term regresses to ${term}`)
+    if (before !== null && term < before.term) assert.fail(`group ${group}: term regresses to ${term}`)
     const votesAgain = before !== null && term === before.term && before.vote !== null && vote !== before.vote
-    assert(!votesAgain, `group ${group}: vote changes in term ${term}`)
+    if (votesAgain) assert.fail(`group ${group}: vote changes in term ${term}`)
     index.setHardState(hardState, segment)
     writer.hardState(group, hardState)
     // Replay treats a hard state after a loss as proof that the group is intact. A hard state written by a
@@ -159,10 +159,8 @@ export class GroupTracker {
     const index = this.#indexOf(group)
     const first = (entries[0] as Entry).index
     const previousTerm = index.termAt(first - 1)
-    assert(
-      previousTerm !== null,
-      `group ${group}: entry ${first} does not follow ${index.base.index}–${index.last}`,
-    )
+    if (previousTerm === null)
+      assert.fail(`group ${group}: entry ${first} does not follow ${index.base.index}–${index.last}`)
     const before = writer.recordBytes
     index.beginEntries(first, segment, 0)
     for (let at = 0; at < entries.length; at++) {

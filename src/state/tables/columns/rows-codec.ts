@@ -48,7 +48,7 @@ export function writeRows(rows: Rows, target: Uint8Array, start: number, end: nu
   setU32(target, start + 4, rows.columns.size)
   let at = start + ROWS_HEADER_BYTES
   for (const [field, column] of rows.columns) {
-    assert(column.length === rows.count, 'all columns must have the same length')
+    if (column.length !== rows.count) assert.fail('all columns must have the same length')
     setU32(target, at, field)
     at = writeColumn(column, target, at + FIELD_HEADER_BYTES)
   }
@@ -91,7 +91,7 @@ export function columnBytes(column: Column): number {
 }
 
 function textBytes(offsets: Int32Array, length: number): number {
-  assert(offsets[0] === 0, 'the first offset must be 0')
+  if (offsets[0] !== 0) assert.fail('the first offset must be 0')
   return offsets[length] as number
 }
 
@@ -112,7 +112,7 @@ function writeColumn(column: Column, target: Uint8Array, at: number): number {
 }
 
 function writeBuffer(values: View, bytes: number, target: Uint8Array, at: number): number {
-  assert(values.byteLength >= bytes)
+  if (values.byteLength < bytes) assert.fail('a column is shorter than its length')
   const start = target.byteOffset + at
   // Reading `buffer` moves a small typed array off the V8 heap, which took 6 % of the view worker's time in small reads.
   if (values.byteLength === bytes && values instanceof Uint8Array) target.set(values, at)

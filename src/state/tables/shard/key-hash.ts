@@ -14,7 +14,7 @@ export function hashOfKey(keys: Column, at: number, seed: number): number {
     long[0] = keys.values[at] as bigint
     return mix(mix(seed, words[1] as number), words[0] as number)
   }
-  assert(keys.kind === 'texts', 'a primary key is an Int64 or a VarChar')
+  if (keys.kind !== 'texts') assert.fail('a primary key is an Int64 or a VarChar')
   const { values, offsets } = keys
   const end = offsets[at + 1] as number
   let next = offsets[at] as number
