@@ -14,7 +14,7 @@ const CLUSTER_TESTS = 'sim/regressions/cluster/absent-keys.test.ts'
 
 const ADD_STORED = 'for (const { key } of page.records) memory.filters.add(key, hashOf(key))'
 const ADD_WRITTEN = 'else this.filters.add(key, hash)'
-const IS_CREATED = 'if ((before === null) !== (write.value === null))'
+const IS_CREATED = 'const isToFilter = (before === null) !== (write.value === null)'
 
 type Bug = readonly [name: string, source: string, edit: Edit, title: string, file?: string]
 
@@ -76,7 +76,7 @@ const BUGS: readonly Bug[] = [
     edit(
       MEMORY,
       IS_CREATED,
-      'if (!this.#cache.has(write.key, hash) && (before === null) !== (write.value === null))',
+      'const isToFilter = !this.#cache.has(write.key, hash) && (before === null) !== (write.value === null)',
     ),
     'created again behind it',
   ],
@@ -92,7 +92,7 @@ const BUGS: readonly Bug[] = [
     edit(
       MEMORY,
       IS_CREATED,
-      'if (write.before === undefined && (before === null) !== (write.value === null))',
+      'const isToFilter = write.before === undefined && (before === null) !== (write.value === null)',
     ),
     'states that it is new',
   ],
@@ -122,8 +122,8 @@ const BUGS: readonly Bug[] = [
     'keys that a command writes together with a clear',
     edit(
       MEMORY,
-      '    if (!clearsData) for (const range',
-      "    if (clearsData && this.filters.beginScan('s', 0)) this.filters.completeScan('s')\n    if (!clearsData) for (const range",
+      '    if (!clearsData && fetched !== null) for (const range',
+      "    if (clearsData && this.filters.beginScan('s', 0)) this.filters.completeScan('s')\n    if (!clearsData && fetched !== null) for (const range",
     ),
     'written with a clear',
   ],

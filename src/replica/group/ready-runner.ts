@@ -145,6 +145,7 @@ export class ReadyRunner<Command, Reply> {
   }
 
   #send(messages: readonly Message[]): void {
+    if (messages.length === 0) return
     sendMessages(
       this.#world.transport,
       this.#group,
@@ -159,7 +160,7 @@ function sendMessages(
   group: GroupId,
   messages: readonly Message[],
 ): void {
-  const [first] = messages
+  const first = messages[0]
   if (first === undefined) return
   if (messages.length === 1) {
     transport.sendRaft(group, first.to, messages, encodeMessage)

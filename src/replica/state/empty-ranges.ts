@@ -17,7 +17,7 @@ const SPANNING = -1
 type EmptyRange = { readonly from: ByteString; readonly to: ByteString }
 
 export class EmptyRanges {
-  readonly #buckets = new Map<number, readonly EmptyRange[]>()
+  readonly #buckets = new Map<number, EmptyRange[]>()
 
   /** Notes that the state has no record in [from, to). */
   learn(from: ByteString, to: ByteString): void {
@@ -48,8 +48,10 @@ export class EmptyRanges {
   #forget(bucket: number, key: ByteString): void {
     const ranges = this.#buckets.get(bucket)
     if (ranges === undefined) return
-    const isOutside = ({ from, to }: EmptyRange): boolean => key < from || key >= to
-    if (!ranges.every(isOutside)) this.#buckets.set(bucket, ranges.filter(isOutside))
+    for (let at = ranges.length - 1; at >= 0; at--) {
+      const { from, to } = ranges[at] as EmptyRange
+      if (key >= from && key < to) ranges.splice(at, 1)
+    }
   }
 
   clear(): void {

@@ -57,14 +57,18 @@ export class WriteWatchers {
     }
     for (const watcher of this.#globalWatchers) watcher.onWrites(writes, clearsData)
     if (this.#byPrefix.size === 0) return
-    const reported = new Set<WriteWatcher>()
-    for (const { key } of writes) {
-      if (!key.startsWith(this.#begin)) continue
-      for (const watcher of this.#byPrefix.get(key.slice(0, this.#prefixLength)) ?? []) {
-        if (reported.has(watcher)) continue
-        reported.add(watcher)
-        watcher.onWrites(writes, clearsData)
-      }
+    const reported = new Set<ByteString>()
+    let prefix: ByteString | null = null
+    for (let at = 0; at < writes.length; at++) {
+      const { key } = writes[at] as Write
+      // The writes with one prefix usually follow each other.
+      if (!key.startsWith(this.#begin) || (prefix !== null && key.startsWith(prefix))) continue
+      if (key.length < this.#prefixLength) continue
+      prefix = key.slice(0, this.#prefixLength)
+      const watchers = this.#byPrefix.get(prefix)
+      if (watchers === undefined || reported.has(prefix)) continue
+      reported.add(prefix)
+      for (const watcher of watchers) watcher.onWrites(writes, clearsData)
     }
   }
 

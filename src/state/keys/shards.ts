@@ -38,10 +38,8 @@ export function executeShardSteps(
   execute: ShardExecutor,
 ): { readonly replies: readonly ByteString[]; readonly refusal: ByteString | null } | undefined {
   // Each shard may appear only once, because a step does not see the writes of other steps.
-  assert(
-    new Set(steps.map(({ shard }) => shard)).size === steps.length,
-    'a command must have at most one step per shard',
-  )
+  if (steps.length > 1 && new Set(steps.map(({ shard }) => shard)).size !== steps.length)
+    assert.fail('a command must have at most one step per shard')
   let refusal: ByteString | null = null
   const replies = steps.map(({ shard, args }) => {
     const records = new RecordsOfShard(transaction, shard)

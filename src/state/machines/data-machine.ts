@@ -52,9 +52,9 @@ export function makesStateGrow(command: KvCommand): boolean {
 const NO_SHARDS: readonly ByteString[] = []
 
 export function shardsGainingRows(command: KvCommand): readonly ByteString[] {
-  const steps =
-    command.kind === 'shard' ? [command] : command.kind === 'transaction' ? command.atomic?.shards : undefined
-  return steps?.filter(({ args }) => makesShardGrow(args)).map(({ shard }) => shard) ?? NO_SHARDS
+  if (command.kind === 'shard') return makesShardGrow(command.args) ? [command.shard] : NO_SHARDS
+  if (command.kind !== 'transaction' || command.atomic === undefined) return NO_SHARDS
+  return command.atomic.shards.filter(({ args }) => makesShardGrow(args)).map(({ shard }) => shard)
 }
 
 function isGrowing(args: readonly ByteString[]): boolean {

@@ -72,7 +72,7 @@ export class ShardRouter {
 
   /** The group that owns all these shards and key slots. */
   ownerOf(shards: readonly ByteString[], keySlots: readonly number[]): GroupId | 'several' | null {
-    return this.#ownerOf([...shards.map(slotOfShard), ...keySlots])
+    return this.#ownerOf((shards.map(slotOfShard) as number[]).concat(keySlots))
   }
 
   /**
@@ -226,13 +226,12 @@ export class ShardRouter {
 
 function payloadBytes(command: KvCommand): number {
   if (command.kind === 'outbox') return bytesOfCommand([], carriedCommands(command.step))
-  if (command.kind !== 'transaction') return bytesOfCommand([], command.kind === 'shard' ? [command] : [])
-  const commands = command.commands.map((args) => ({ args }))
-  return bytesOfCommand(command.watches, [
-    ...commands,
-    ...(command.atomic?.shards ?? []),
-    ...carriedCommands(command.atomic?.outbox),
-  ])
+  if (command.kind !== 'transaction') return command.kind === 'shard' ? bytesOfArguments(command.args) : 0
+  const { watches, commands, atomic } = command
+  let bytes =
+    bytesOfCommand(watches, atomic?.shards ?? []) + bytesOfCommand([], carriedCommands(atomic?.outbox))
+  for (const args of commands) bytes += bytesOfArguments(args)
+  return bytes
 }
 
 /** The approximate size in the WAL of these checks, commands and shard steps. */
@@ -242,8 +241,13 @@ export function bytesOfCommand(
 ): number {
   let bytes = 0
   for (const { key } of checks) bytes += key.length + ITEM_OVERHEAD_BYTES
-  for (const { args } of steps)
-    bytes += args.reduce((sum, { length }) => sum + length + 1, ITEM_OVERHEAD_BYTES)
+  for (const { args } of steps) bytes += bytesOfArguments(args)
+  return bytes
+}
+
+function bytesOfArguments(args: readonly ByteString[]): number {
+  let bytes = ITEM_OVERHEAD_BYTES
+  for (let at = 0; at < args.length; at++) bytes += (args[at] as ByteString).length + 1
   return bytes
 }
 

@@ -50,8 +50,8 @@ export function* executeAtomic(
     const rows = new KvTransaction(view, context, context.timeMs, limits)
     const steps = executeShardSteps(rows, atomic.shards, executor)
     const outbox = atomic.outbox && appendMessages(rows, atomic.outbox)
-    const waiting = [outer, rows].filter(({ isWaiting }) => isWaiting)
-    if (failedChecks === undefined || steps === undefined || waiting.length > 0) {
+    if (failedChecks === undefined || steps === undefined || outer.isWaiting || rows.isWaiting) {
+      const waiting = [outer, rows].filter(({ isWaiting }) => isWaiting)
       yield waiting.reduce((need, one) => joinNeeds(one.need(), need), run.speculate(0))
       continue
     }

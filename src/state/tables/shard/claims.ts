@@ -28,6 +28,7 @@ export function claimedMs(
   own: Claim | undefined,
   batches: readonly ByteString[],
 ): number {
+  if (stored === null) return 0
   const older = othersIn(records, stored, own).filter(
     (other) => own === undefined || compareAge(other, own) < 0,
   )

@@ -9,14 +9,14 @@ import assert from 'node:assert/strict'
 import { Buffer } from 'node:buffer'
 import { type ByteString, bufferToBytes, bytesToBuffer } from '../../../base/bytes.ts'
 import type { ShardExecutor, ShardRecords } from '../../../base/shard.ts'
-import { nextHybridTime } from '../common/hybrid-time.ts'
 import { CLAIMS_KEY } from './claims.ts'
 import { GIVEN_KEYS_KEY } from './given-keys.ts'
-import { CONSTRAINTS_KEY, guardedWrite, isAccepted, ROUND_KEY } from './guarded-write.ts'
+import { CONSTRAINTS_KEY, guardedWrite, isAccepted, ROUND_KEY, type WriteGuards } from './guarded-write.ts'
 import { RESERVATION_KEY } from './key-reservation.ts'
 import { type MergeOrder, mergeRun } from './merge-run.ts'
 import { listReceipts, lookUpReceipt } from './request-receipts.ts'
 import {
+  appendBatches,
   batchKey,
   EMPTY_HEAD,
   formatHead,
@@ -85,7 +85,7 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   const stored = records.get(HEAD_KEY)
   if (stored === undefined) return undefined
   const head = stored === null ? EMPTY_HEAD : parseHead(stored)
-  const [step, ...rest] = args
+  const step = args[0]
   if (step === ShardStep.head) return head.isDropped ? DROPPED : (stored ?? formatHead(head))
   if (step === ShardStep.givenKeys) {
     const ranges = records.get(GIVEN_KEYS_KEY)
@@ -93,17 +93,19 @@ export const executeShardStep: ShardExecutor = (records, args, isQuery) => {
   }
   if (step === ShardStep.write) {
     assert(!isQuery, 'a query must not write')
-    return write(records, head, rest)
+    assert(args.length > 2, 'a write needs at least one record batch')
+    return head.isDropped ? DROPPED : appendBatches(records, head, Number(args[1]), args.slice(2))
   }
   if (step === ShardStep.guardedWrite) {
-    assert(!isQuery, 'a query must not write')
-    const [rows = '0'] = rest
+    if (isQuery) assert.fail('a query must not write')
+    const guards = args[2] ?? assert.fail('a guarded write has guards')
     const reply = head.isDropped
       ? DROPPED
-      : guardedWrite(records, head, rest, (batches) => write(records, head, [rows, ...batches]))
+      : guardedWrite(records, head, Number(args[1]), JSON.parse(guards) as WriteGuards, args.slice(3))
     if (reply !== undefined && !isAccepted(reply)) records.refuse()
     return reply
   }
+  const rest = args.slice(1)
   if (isSnapshotStep(step)) return executeSnapshotStep(records, head, args, isQuery)
   const found = records.get(MERGES_KEY)
   if (found === undefined) return undefined
@@ -141,21 +143,6 @@ function freeze(
   const raised = raisedFence(stored, { revision: Number(revision), level: Number(level) })
   if (raised !== null) records.write(CONSTRAINTS_KEY, raised, stored)
   return formatHead(head)
-}
-
-function write(records: ShardRecords, head: ShardHead, args: readonly ByteString[]): ByteString {
-  const [rows, ...batches] = args
-  assert(batches.length > 0, 'a write needs at least one record batch')
-  if (head.isDropped) return DROPPED
-  const time = nextHybridTime(head.time, records.timeMs)
-  const stamp = u64Bytes(time)
-  // Sequences are never reused, so the keys cannot exist yet.
-  for (const [at, batch] of batches.entries()) records.write(batchKey(head.next + at), stamp + batch, null)
-  records.write(
-    HEAD_KEY,
-    formatHead({ isDropped: false, next: head.next + batches.length, time, rows: head.rows + Number(rows) }),
-  )
-  return stamp
 }
 
 function merge(

@@ -8,7 +8,6 @@
  * Pure. Every read precedes the first write, because the step runs again when a record was not in memory.
  */
 
-import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import type { ShardRecords } from '../../../base/shard.ts'
@@ -26,7 +25,7 @@ import {
 } from './key-reservation.ts'
 import { affectsReads, type Reads } from './predicates.ts'
 import { lookUpReceipt, lookUpReceipts, type RequestTag } from './request-receipts.ts'
-import { readU64, type ShardHead, u64Bytes } from './shard-records.ts'
+import { appendBatches, readNumber, readU64, type ShardHead, u64Bytes } from './shard-records.ts'
 import { matchesAny, type Watches } from './watches.ts'
 import { FenceLevel, parseFence, rowsFence } from './write-fence.ts'
 import { CHECKED_BYTES_MAX, keysIn, keysOfBatches, rowsWrittenBetween, shareAnyKey } from './written-keys.ts'
@@ -118,18 +117,14 @@ const Reply = {
 const APPLIED_REPLY_BYTES = 17
 export const CONFLICT_REPLY: ByteString = Reply.conflict
 
-/**
- * `append` stores the record batches and returns their encoded time. A write without batches only validates
- * reads, leaves a receipt, or reserves or releases keys.
- */
+/** A write without batches only validates reads, leaves a receipt, or reserves or releases keys. */
 export function guardedWrite(
   records: ShardRecords,
   head: ShardHead,
-  [insertedRows, guardsJson, ...batches]: readonly ByteString[],
-  append: (batches: readonly ByteString[]) => ByteString,
+  insertedRows: number,
+  guards: WriteGuards,
+  batches: readonly ByteString[],
 ): ByteString | undefined {
-  assert(guardsJson !== undefined, 'a guarded write has guards')
-  const guards = JSON.parse(guardsJson) as WriteGuards
   const stored = records.get(RESERVATION_KEY)
   const claims = records.get(CLAIMS_KEY)
   const receipt = guards.request === undefined ? null : lookUpReceipt(records, guards.request)
@@ -153,7 +148,7 @@ export function guardedWrite(
   const fence = parseFence(enforced)
   if (earlier === null && constraintRevision < fence.revision) {
     if (isAppending && fence.level >= FenceLevel.frozen) return Reply.frozen
-    if (isAppending && (insertedRows !== '0' || fence.coversDeletes)) return Reply.outdated
+    if (isAppending && (insertedRows !== 0 || fence.coversDeletes)) return Reply.outdated
     if (watches !== undefined && fence.level === FenceLevel.sealed) return Reply.outdated
   }
   if (earlier === null && !continuesRounds(guards, head, lastRound)) return Reply.conflict
@@ -185,12 +180,10 @@ export function guardedWrite(
   const result = earlier ?? resultOf(guards, head)
   const note = (earlier === null ? guards.note : receipt?.note) ?? ''
   receipt?.save(result, note)
-  for (const [at, request] of requests.entries()) receipts[at]?.save(request.result, request.note)
-  const time = isAppending ? append(batches) : u64Bytes(head.time)
+  requests.forEach((request, at) => receipts[at]?.save(request.result, request.note))
+  const time = isAppending ? appendBatches(records, head, insertedRows, batches) : u64Bytes(head.time)
   const report = isReserved && guards.reportsReservation === true ? Reply.reserved : ''
-  return (
-    (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(BigInt(result)) + report + note
-  )
+  return (earlier === null ? Reply.applied : Reply.duplicate) + time + u64Bytes(result) + report + note
 }
 
 function saveGivenKeys(records: ShardRecords, ranges: readonly KeyRange[], stored: ByteString | null): void {
@@ -277,5 +270,7 @@ export function parseGuardedOutcome(reply: ByteString): GuardedOutcome {
   if (reply === Reply.outdated) return { kind: 'outdated' }
   const note = reply.slice(APPLIED_REPLY_BYTES + Number(reply[APPLIED_REPLY_BYTES] === Reply.reserved))
   const kind = reply.startsWith(Reply.applied) ? 'applied' : 'duplicate'
-  return { kind, time: readU64(reply, 1), result: Number(readU64(reply, 9)), ...(note !== '' && { note }) }
+  const time = readU64(reply, 1)
+  const result = readNumber(reply, 9)
+  return note === '' ? { kind, time, result } : { kind, time, result, note }
 }

@@ -90,10 +90,10 @@ function contentOf(source: SequencedRecord, order: MergeOrder, first: number): C
       const { columns, count } = part.rows
       const { living, dead } = divide(count, order.living, first + rowCount)
       rowCount += count
-      if (living.length > 0)
-        rows.push({ partition: part.partition, rows: keptRows(part.rows, living, order, time) })
       if (dead.length > 0) deleted.push(rowsAt(keysOf(part.rows, order.keyField), dead))
       hasGarbage ||= dead.length > 0 || order.droppedFields?.some((id) => columns.has(id)) === true
+      if (living.length > 0)
+        rows.push({ partition: part.partition, rows: keptRows(part.rows, living, order, time) })
     }
   }
   hasGarbage ||= !order.keepsDeletions && deleted.length + dropped.length + expiredSeconds > 0
@@ -103,7 +103,7 @@ function contentOf(source: SequencedRecord, order: MergeOrder, first: number): C
 
 /**
  * The live rows, without the dropped fields and with each row's write time. Otherwise all rows of a merged record would take its
- * newest timestamp.
+ * newest timestamp. Changes the columns of `rows`, which were decoded for this merge alone.
  */
 function keptRows(
   rows: Rows,
@@ -112,13 +112,13 @@ function keptRows(
   time: HybridTime,
 ): Rows {
   const { count } = rows
-  const columns = new Map(rows.columns)
+  const columns = rows.columns as Map<number, Column>
   for (const id of droppedFields) columns.delete(id)
   if (!columns.has(SECONDS_FIELD)) {
     const values = new Int32Array(count).fill(secondsOf(time))
     columns.set(SECONDS_FIELD, { kind: 'numbers', length: count, validity: null, values })
   }
-  return rowsAt({ count, columns }, living)
+  return rowsAt(rows, living)
 }
 
 /** Divides the positions of `count` rows, whose bits start at `first`, into those of live and of dead rows. */

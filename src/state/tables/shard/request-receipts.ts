@@ -37,7 +37,7 @@ export type RequestTag = {
 
 type Receipt = {
   readonly result: number
-  readonly note?: ByteString
+  readonly note?: ByteString | undefined
   readonly connections: readonly string[]
   /** False while only retries have arrived. */
   readonly hasOriginal: boolean
@@ -46,25 +46,71 @@ type Receipt = {
 /** A number is a fence: the lowest catalog version with which the request may still apply. */
 type ReceiptRecord = readonly Receipt[] | number
 
-export type ReceiptLookup = {
+/** The records of a request in the current and the previous epoch, and the expired receipts that it deletes. `key` is that of `current`. */
+type Found = {
+  readonly key: ByteString
+  readonly current: ByteString | null
+  readonly previous: ByteString | null
+  readonly expired: readonly KeyValue[]
+}
+
+export class ReceiptLookup {
   /** The result stored by an earlier transmission of the request; null: the request is new. */
   readonly result: number | null
   /** The note stored with that result, or empty. */
   readonly note: ByteString
-  /** Records this transmission. */
-  readonly save: (result: number, note: ByteString) => void
   /** An attempt with a newer catalog has fenced this one. */
   readonly isFenced: boolean
+  readonly #records: ShardRecords
+  readonly #tag: RequestTag
+  readonly #found: Found
+  readonly #stored: ReceiptRecord
+  readonly #match: Receipt | undefined
+
+  constructor(records: ShardRecords, tag: RequestTag, found: Found) {
+    const record = found.current ?? found.previous
+    const stored = record === null ? 0 : (JSON.parse(record) as ReceiptRecord)
+    this.#records = records
+    this.#tag = tag
+    this.#found = found
+    this.#stored = stored
+    this.#match = typeof stored === 'number' ? undefined : matchOf(stored, tag.delivery)
+    this.result = this.#match?.result ?? null
+    this.note = this.#match?.note ?? ''
+    this.isFenced = typeof stored === 'number' && (tag.catalogVersion ?? 0) < stored
+  }
+
+  /** Records this transmission. */
+  save(result: number, note: ByteString): void {
+    const { delivery } = this.#tag
+    const match = this.#match
+    const connections =
+      delivery === null ? [] : [...(match?.connections ?? []), delivery.connection].slice(-LIST_MAX)
+    const hasOriginal = match?.hasOriginal === true || delivery?.isRetry !== true
+    const saved: Receipt = { result, connections, hasOriginal, note: note === '' ? undefined : note }
+    if (typeof this.#stored === 'number') this.#write([saved])
+    else this.#write([...this.#stored.filter((receipt) => receipt !== match), saved].slice(-LIST_MAX))
+  }
+
   /** Fences the attempts of a new request whose catalog is older than this one's. */
-  readonly fence: () => void
+  fence(): void {
+    this.#write(Math.max(typeof this.#stored === 'number' ? this.#stored : 0, this.#tag.catalogVersion ?? 0))
+  }
+
+  #write(value: ReceiptRecord): void {
+    const { key, current, expired } = this.#found
+    this.#records.write(key, JSON.stringify(value), current)
+    for (const record of expired) this.#records.write(record.key, null, record.value)
+  }
 }
 
 /** Looks up the receipt of a request without writing. Returns undefined if a required record is not in memory. */
 export function lookUpReceipt(
   records: ShardRecords,
-  { id, delivery, catalogVersion = 0 }: RequestTag,
+  tag: RequestTag,
   mayCollect = true,
 ): ReceiptLookup | undefined {
+  const { id } = tag
   const previousEpoch = Math.floor(records.timeMs / RECEIPT_EPOCH_MS)
   const key = receiptKey(previousEpoch + 1, id)
   const current = records.get(key)
@@ -74,36 +120,7 @@ export function lookUpReceipt(
       ? records.range(PREFIX, receiptKey(previousEpoch, ''), COLLECTED_MAX)
       : []
   if (current === undefined || previous === undefined || expired === undefined) return undefined
-  const record = current ?? previous
-  const stored = record === null ? 0 : (JSON.parse(record) as ReceiptRecord)
-  const receipts = typeof stored === 'number' ? [] : stored
-  const fencedBelow = typeof stored === 'number' ? stored : 0
-  const write = (value: ReceiptRecord): void => {
-    records.write(key, JSON.stringify(value), current)
-    for (const record of expired) records.write(record.key, null, record.value)
-  }
-  // Choose the matching receipt with the fewest connections, so that retries of identical requests match different receipts.
-  const [match] = receipts
-    .filter((receipt) => isSameRequest(receipt, delivery))
-    .toSorted((left, right) => left.connections.length - right.connections.length)
-  return {
-    result: match?.result ?? null,
-    note: match?.note ?? '',
-    save: (result, note) => {
-      const connections = delivery === null ? [] : [...(match?.connections ?? []), delivery.connection]
-      const hasOriginal = match?.hasOriginal === true || delivery?.isRetry !== true
-      const saved: Receipt = {
-        result,
-        connections: connections.slice(-LIST_MAX),
-        hasOriginal,
-        ...(note !== '' && { note }),
-      }
-      const others = receipts.filter((receipt) => receipt !== match)
-      write([...others, saved].slice(-LIST_MAX))
-    },
-    isFenced: catalogVersion < fencedBelow,
-    fence: () => write(Math.max(fencedBelow, catalogVersion)),
-  }
+  return new ReceiptLookup(records, tag, { key, current, previous, expired })
 }
 
 /** Looks up distinct requests. Only the lowest ID may delete expired receipts, because a step does not see its own writes. */
@@ -111,9 +128,17 @@ export function lookUpReceipts(
   records: ShardRecords,
   tags: readonly RequestTag[],
 ): readonly ReceiptLookup[] | undefined {
-  const [lowest] = tags.map(({ id }) => id).toSorted()
+  let lowest = tags[0]?.id ?? ''
+  for (const { id } of tags) if (id < lowest) lowest = id
   const found = tags.map((tag) => lookUpReceipt(records, tag, tag.id === lowest))
   return found.every((one) => one !== undefined) ? found : undefined
+}
+
+/** Chooses the matching receipt with the fewest connections, so that retries of identical requests match different receipts. */
+function matchOf(receipts: readonly Receipt[], delivery: Delivery | null): Receipt | undefined {
+  return receipts
+    .filter((receipt) => isSameRequest(receipt, delivery))
+    .toSorted((left, right) => left.connections.length - right.connections.length)[0]
 }
 
 /**

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict'
 import type { ByteString } from '../../../base/bytes.ts'
 import { FORMAT_VERSIONS } from '../../../base/format-versions.ts'
-import { SHARD_ID_BYTES } from '../../../base/shard.ts'
-import type { HybridTime } from '../common/hybrid-time.ts'
+import { SHARD_ID_BYTES, type ShardRecords } from '../../../base/shard.ts'
+import { type HybridTime, nextHybridTime } from '../common/hybrid-time.ts'
 
 export type ShardName = { readonly collection: number; readonly number: number }
 
@@ -70,6 +70,22 @@ export function parseHead(record: ByteString): ShardHead {
   }
 }
 
+/** Stores record batches under the next sequences, and returns their encoded time. */
+export function appendBatches(
+  records: ShardRecords,
+  head: ShardHead,
+  insertedRows: number,
+  batches: readonly ByteString[],
+): ByteString {
+  const time = nextHybridTime(head.time, records.timeMs)
+  const stamp = u64Bytes(time)
+  let { next } = head
+  // Sequences are never reused, so the keys cannot exist yet.
+  for (const batch of batches) records.write(batchKey(next++), stamp + batch, null)
+  records.write(HEAD_KEY, formatHead({ isDropped: false, next, time, rows: head.rows + insertedRows }))
+  return stamp
+}
+
 export function formatMerges({ count, wanted, swept }: ShardMerges): ByteString {
   return u64Bytes(count) + u64Bytes(wanted) + u64Bytes(swept)
 }
@@ -77,14 +93,13 @@ export function formatMerges({ count, wanted, swept }: ShardMerges): ByteString 
 /** `record` is null if the shard has no merge record. */
 export function parseMerges(record: ByteString | null): ShardMerges {
   if (record === null) return NO_MERGES
-  const [count, wanted, swept] = [0, 8, 16].map((at) => readNumber(record, at)) as [number, number, number]
-  return { count, wanted, swept }
+  return { count: readNumber(record, 0), wanted: readNumber(record, 8), swept: readNumber(record, 16) }
 }
 
 export function u64Bytes(value: bigint | number): ByteString {
   const high = typeof value === 'number' ? Math.floor(value / TWO_TO_32) : Number(value >> 32n)
   const low = typeof value === 'number' ? value >>> 0 : Number(value & 0xffff_ffffn)
-  assert(high >= 0 && high < TWO_TO_32, 'the value must be an unsigned 64-bit integer')
+  if (!(high >= 0 && high < TWO_TO_32)) assert.fail('the value must be an unsigned 64-bit integer')
   return String.fromCharCode(
     high >>> 24,
     (high >>> 16) & 0xff,
@@ -102,8 +117,8 @@ export function readU64(bytes: ByteString, at: number): bigint {
 }
 
 /** Exact for safe integers. */
-function readNumber(bytes: ByteString, at: number, length: number = 8): number {
-  assert(at + length <= bytes.length, 'the record ends inside a u64')
+export function readNumber(bytes: ByteString, at: number, length: number = 8): number {
+  if (at + length > bytes.length) assert.fail('the record ends inside a u64')
   let value = 0
   for (let index = at; index < at + length; index++) value = value * 256 + bytes.charCodeAt(index)
   return value
