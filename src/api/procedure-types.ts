@@ -1,4 +1,4 @@
-/** The types of `procedure()` and `db.procedures`. Part of the public API. */
+/** The types of `procedure()` and `db.procedures`. Part of the public API: see docs/guide/procedures.md. */
 
 import type { Job } from './queue-types.ts'
 import type { RelatedTable } from './relation-types.ts'
@@ -53,6 +53,8 @@ export interface Procedure<Argument = unknown, Result = unknown, T = unknown> {
 export type ProcedureCallOptions = {
   /** The value of the shard key that the call covers. A procedure on sharded tables requires it, and no other accepts it. */
   readonly tenant?: string | number | bigint | undefined
+  /** Drops the call if it has not been sent yet. It then rejects with the signal's reason, and has not run. */
+  readonly signal?: AbortSignal | null | undefined
 }
 
 type TypesOf<P> = P extends Procedure ? P['~procedure'] : Procedure['~procedure']
@@ -73,7 +75,10 @@ type CallParameters<
 > = unknown extends Tables
   ? [argument?: unknown, options?: ProcedureCallOptions]
   : IsSharded<Tables> extends true
-    ? [argument: Argument, options: { readonly tenant: NonNullable<ProcedureCallOptions['tenant']> }]
+    ? [
+        argument: Argument,
+        options: ProcedureCallOptions & { readonly tenant: NonNullable<ProcedureCallOptions['tenant']> },
+      ]
     : undefined extends Argument
       ? [argument?: Argument, options?: ProcedureCallOptions]
       : [argument: Argument, options?: ProcedureCallOptions]

@@ -47,13 +47,23 @@ export const overflowsStack = faulty(function recurse(): number {
   return recurse() + 1
 })
 
+export const overflowsInStatement = faulty(function recurse(tx): unknown {
+  return [
+    tx
+      .table('counters')
+      .get([1])
+      .catch(() => {}),
+    recurse(tx),
+  ]
+})
+
 export const loops = procedure({ tables }, (_tx, _variant?: number) => spin())
 export const loopsAfterAwait = faulty(spin)
 export const chainsMicrotasks = faulty(async () => {
-  for (;;) await null
+  for (;;) await Promise.resolve()
 })
 export const fillsHeap = faulty(() => {
-  const numbers = Array.from({ length: 100_000 }, Math.random)
+  const numbers = Array.from({ length: 100_000 }, (_, at) => at / 3)
   for (const kept = []; ;) kept.push(numbers.slice())
 })
 export const fillsBuffers = faulty(() => {

@@ -1,8 +1,10 @@
 /** Procedures on simulated nodes (docs/internals/design/tables/procedures.md). Faulty code needs a real node: see procedure-faults.test.ts. */
+
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
 import { ServiceClient } from '../../../src/api/operations/service-client.ts'
+import { FEATURE_VERSIONS } from '../../../src/base/feature-versions.ts'
 import { CommitQueue } from '../../../src/server/tables/queue/commit-queue.ts'
 import * as shop from '../../../test/support/shop-procedures.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
@@ -64,16 +66,16 @@ scenario(
 )
 
 scenario('constraints are checked for each call, against the earlier calls of its frame', async ({ db }) => {
-  const { call } = db.procedures
+  const { procedures } = db
   const calls = [
-    call('setEmail', [1, 'a']),
-    call('setEmail', [2, 'a']),
-    call('setEmail', [1, 'b']),
-    call('setEmail', [2, 'a']),
-    call('addEntries', [{ id: 5, accountId: 3, cents: 1 }]),
-    call('addEntries', [{ id: 6, accountId: 2, cents: 1 }]),
-    call('closeAccount', 2),
-    call('addEntries', [{ id: 7, accountId: 2, cents: 1 }]),
+    procedures.call('setEmail', [1, 'a']),
+    procedures.call('setEmail', [2, 'a']),
+    procedures.call('setEmail', [1, 'b']),
+    procedures.call('setEmail', [2, 'a']),
+    procedures.call('addEntries', [{ id: 5, accountId: 3, cents: 1 }]),
+    procedures.call('addEntries', [{ id: 6, accountId: 2, cents: 1 }]),
+    procedures.call('closeAccount', 2),
+    procedures.call('addEntries', [{ id: 7, accountId: 2, cents: 1 }]),
   ]
   const violation = 'foreignKeyViolation'
   assert.deepEqual(await outcomes(calls), [
@@ -224,6 +226,20 @@ scenario('a failed job command fails only its own call', async ({ db, balances }
   assert.deepEqual(await balances(), [11, 10])
 })
 
+scenario('a signal drops a call that has not been sent', async ({ db, balances }) => {
+  const controller = new AbortController()
+  const calls = [db.procedures.call('echo', 1, { signal: controller.signal }), db.procedures.call('echo', 2)]
+  controller.abort({ code: 'abandoned' })
+  assert.deepEqual(await outcomes(calls), ['abandoned', 2])
+  assert.deepEqual(await balances(), [11, 10])
+})
+
+scenario('a call is refused until the cluster has version 13', async ({ db, balances }, t) => {
+  t.mock.property(FEATURE_VERSIONS, 'procedures', 99 as 13)
+  await assert.rejects(db.procedures.call('echo', 1), { code: 'clusterVersionTooLow' })
+  assert.deepEqual(await balances(), [10, 10])
+})
+
 scenario('a call on sharded tables covers one tenant', async ({ db, loseReply }) => {
   await db.tables.create('notes', shop.NOTES)
   const add = (tenant: string, named = tenant) => db.procedures.call('addNote', tenant, { tenant: named })
@@ -238,17 +254,19 @@ scenario('a call on sharded tables covers one tenant', async ({ db, loseReply })
 })
 
 scenario('an unknown procedure or a released table fails only its own calls', async ({ db }) => {
-  const { call } = (db as Database).procedures
-  assert.deepEqual(await outcomes([call('absent'), call('script', []), call('echo', 1)]), [
-    'procedureNotFound',
-    'collectionNotFound',
-    1,
-  ])
+  const { procedures } = db as Database
+  assert.deepEqual(
+    await outcomes([procedures.call('absent'), procedures.call('script', []), procedures.call('echo', 1)]),
+    ['procedureNotFound', 'collectionNotFound', 1],
+  )
   const things = await db.tables.create('things', { schema: { n: 'integer' } })
   await things.release()
-  await assert.rejects(call('script', [['count']]), { code: 'collectionNotLoaded', message: /things/ })
+  await assert.rejects(procedures.call('script', [['count']]), {
+    code: 'collectionNotLoaded',
+    message: /things/,
+  })
   await things.load()
-  assert.deepEqual(await call('script', [['count']]), [0])
+  assert.deepEqual(await procedures.call('script', [['count']]), [0])
 })
 
 scenario(

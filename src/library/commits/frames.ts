@@ -7,7 +7,7 @@ import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Member } from '../../api/operations/commit-operations.ts'
 import type { BatchedRead } from '../../api/operations/reads/read-batches.ts'
 import type { ProcedureCall } from '../../state/tables/executor/procedure-calls.ts'
-import { DropSignal } from '../abortable.ts'
+import { DropSignal, takeDropSignal } from '../abortable.ts'
 import { CHANGES_NO_TABLE } from '../read-batches.ts'
 import { CLOSED, isUnordered, type NodeTransport, type Transport } from '../transport.ts'
 import { OrderedCalls } from './ordered-calls.ts'
@@ -26,7 +26,7 @@ export function sendInFrames(transport: NodeTransport): Transport {
   const call = (...request: [operation: string, ...args: unknown[]]): Promise<unknown> => {
     if (isClosing) return Promise.reject(new HoldfastError(CLOSED))
     const operation = request[0]
-    if (operation === 'procedure') return procedures.add(request[1] as ProcedureCall)
+    if (operation === 'procedure') return procedures.add(request[1] as ProcedureCall, takeDropSignal(request))
     if (operation === 'revision' && isUnordered(operation, request.slice(1))) return send(...request)
     if (KEY_OPERATIONS.has(operation)) return ordered.run(() => send(...request), request)
     if (operation !== 'change' && operation !== 'commit' && operation !== 'transact') {

@@ -17,7 +17,7 @@ import { GroupRoutes } from './group-routes.ts'
 /** The longest wait for the reply to an earlier frame. */
 const HOLD_MS = 20
 
-type Held = Waiting & { readonly call: ProcedureCall }
+type Held = Waiting & { readonly call: ProcedureCall; readonly signal: AbortSignal | undefined }
 
 export class ProcedureFrames {
   readonly #transport: NodeTransport
@@ -34,10 +34,11 @@ export class ProcedureFrames {
     this.#transport = transport
   }
 
-  add(call: ProcedureCall): Promise<unknown> {
+  /** If `signal` has aborted when the call's frame leaves, the call is dropped. */
+  add(call: ProcedureCall, signal: AbortSignal | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (call.argument.length > MEMBER_BYTES_MAX) this.flush()
-      const count = this.#held.push({ call, resolve, reject })
+      const count = this.#held.push({ call, signal, resolve, reject })
       this.#heldBytes += call.argument.length
       const isFull = count === FRAME_MEMBERS_MAX || this.#heldBytes >= FRAME_BYTES_MAX
       if (isFull || call.argument.length > MEMBER_BYTES_MAX) this.flush()
@@ -47,8 +48,10 @@ export class ProcedureFrames {
 
   /** Sends the waiting calls, in one frame for each Raft group. */
   flush(): void {
-    const held = this.#held
-    if (held.length === 0) return
+    if (this.#held.length === 0) return
+    const held = this.#held.filter(
+      ({ signal, reject }) => signal?.aborted !== true || void reject(signal.reason),
+    )
     this.#held = []
     this.#heldBytes = 0
     this.#timer?.cancel()

@@ -6,9 +6,12 @@ import type { AnyModule, ProcedureCallOptions, Procedures } from '../../api/proc
 import type { ByteString } from '../../base/bytes.ts'
 import type { CallAnswer, CallError, LeasedJob } from '../../state/tables/executor/procedure-calls.ts'
 import { decodeByteString, withEncoding } from '../../state/tables/values/value-codec.ts'
+import { droppable } from '../abortable.ts'
 import { findLease, type Lease } from '../queues/lease.ts'
 import { trace } from '../tracing.ts'
 import type { Transport } from '../transport.ts'
+
+const JOB_METHODS = ['signal', 'defer', 'fail']
 
 export function createProcedures(transport: Pick<Transport, 'call'>): Procedures<AnyModule> {
   const send = async (
@@ -21,7 +24,7 @@ export function createProcedures(transport: Pick<Transport, 'call'>): Procedures
     const leases: Lease[] = []
     const argument = encodeArgument(withPlainJobs(given, leases))
     const jobs = leases.map(({ queue, job }): LeasedJob => [queue, job.id, job.token])
-    const sent = transport.call('procedure', {
+    const sent = droppable(transport, options).call('procedure', {
       name,
       argument,
       tenant,
@@ -36,7 +39,7 @@ export function createProcedures(transport: Pick<Transport, 'call'>): Procedures
 }
 
 function tenantOf(options: ProcedureCallOptions): string | undefined {
-  checkOptions('call()', options, ['tenant'])
+  checkOptions('call()', options, ['tenant', 'signal'])
   const { tenant } = options
   if (tenant === undefined || typeof tenant === 'string') return tenant
   if (typeof tenant === 'bigint' || Number.isSafeInteger(tenant)) return String(tenant)
@@ -50,8 +53,7 @@ function withPlainJobs(argument: unknown, leases: Lease[]): unknown {
     const lease = findLease(value)
     if (lease === undefined) return value
     leases.push(lease)
-    const { signal: _signal, defer: _defer, fail: _fail, ...data } = lease.job
-    return data
+    return Object.fromEntries(Object.entries(lease.job).filter(([name]) => !JOB_METHODS.includes(name)))
   }
   if (findLease(argument) !== undefined) return plain(argument)
   if (!Object.values(argument).some(findLease)) return argument

@@ -14,7 +14,7 @@ import type { ProcedureHost, ProcedureRun } from '../../env/procedures.ts'
 import { type CodeMarker, type CodeOwner, checksumOf, MODULE_OWNER } from './code-marker.ts'
 
 /** The time after which a round lets the thread serve other requests. */
-const SLICE_MS = 2
+const SLICE_MS = 4
 /** A procedure's errors are logged at most once in this time. */
 const REPORT_INTERVAL_MS = 10_000
 const RESOLVED = Promise.resolve()

@@ -135,8 +135,12 @@ test(
       await addUser(node, name, grants)
       await admin.call('ACL', 'SETUSER', name, '+@all', keys)
       await using db = await connect<typeof shop>(`holdfast://${name}:${name}-secret@127.0.0.1:${redis.port}`)
-      const { call } = db.procedures
-      const calls = [call('echo', 1), call('sendMail', 1), call('statement', 1)]
+      const { procedures } = db
+      const calls = [
+        procedures.call('echo', 1),
+        procedures.call('sendMail', 1),
+        procedures.call('statement', 1),
+      ]
       return Promise.all(
         calls.map((one) =>
           one.then(

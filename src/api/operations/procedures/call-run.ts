@@ -11,7 +11,7 @@ import { type ByteString, utf8ToBytes } from '../../../base/bytes.ts'
 import { showSize } from '../../../base/display/show-quantity.ts'
 import type { ProcedureRun } from '../../../env/procedures.ts'
 import { missingOnLeader } from '../../../server/views/procedure-module.ts'
-import { DataType, isVector } from '../../../state/tables/columns/schema.ts'
+import { DataType, type Field, isVector } from '../../../state/tables/columns/schema.ts'
 import type { Task } from '../../../state/tables/common/task.ts'
 import { rollBack, savepointOf } from '../../../state/tables/executor/execute.ts'
 import type {
@@ -39,9 +39,7 @@ import { CallStatements } from './call-statements.ts'
 
 const CALL_MS_MAX = 5_000
 const RESULT_BYTES_MAX = 16 * 1024 * 1024
-/** After this many statements, the next is deferred if the thread should serve other requests. */
-const SLICE_STATEMENTS = 16
-const LIMITS_HINT = 'Nothing was written.'
+const LIMITS_HINT = 'Nothing was written. See the limits in docs/guide/procedures.md.'
 
 type Deferred = PromiseWithResolvers<unknown> & { readonly task: Task<unknown> }
 
@@ -118,8 +116,7 @@ export class CallRun implements ProcedureRun, ProcedureSession {
     const { host } = this.#requireRunning()
     if (++this.#statementCount > STATEMENTS_MAX) this.abandon(`ran more than ${STATEMENTS_MAX} statements`)
     if (this.#isStopped) return this.#stop()
-    const mustWait =
-      this.#deferred.length > 0 || (this.#statementCount % SLICE_STATEMENTS === 0 && host.isSliceOver())
+    const mustWait = this.#deferred.length > 0 || host.isSliceOver()
     let task: Task<unknown>
     try {
       const statements = this.#statements as CallStatements
@@ -231,8 +228,11 @@ export class CallRun implements ProcedureRun, ProcedureSession {
   /** The error that the function receives for a statement. Returns null and interrupts the call if it must receive none. */
   #errorFor(error: unknown): Error | null {
     const fields = statementErrorOf(error)
-    if (fields === null) this.#interruption ??= { error }
-    return fields && this.#errorOf(fields)
+    if (fields !== null) return this.#errorOf(fields)
+    // A deep recursion of the function can leave too little of the stack for a statement.
+    if (error instanceof RangeError) this.#fail(error)
+    else this.#interruption ??= { error }
+    return null
   }
 
   /** A promise that never settles ends the function for good. An error would not end a loop that catches it. */
@@ -249,8 +249,7 @@ export class CallRun implements ProcedureRun, ProcedureSession {
   /** Whether a statement or its result could refer to memory that a draft or a view also uses, and that the function could change. */
   #sharesValues([method, name, operation]: Statement): boolean {
     if (method === 'Query' && operation === 'related') return true
-    const { fields } = (this.#statements as CallStatements).tableNamed(name).schema
-    return fields.some(({ type }) => type === DataType.bytes || type === DataType.array || isVector(type))
+    return (this.#statements as CallStatements).tableNamed(name).schema.fields.some(holdsArrays)
   }
 
   #requireRunning(): BatchParts {
@@ -271,6 +270,10 @@ export class CallRun implements ProcedureRun, ProcedureSession {
   #errorOf(fields: ErrorFields): Error {
     return (this.#granted as Granted).code.errorOf(fields)
   }
+}
+
+function holdsArrays({ type }: Field): boolean {
+  return type === DataType.bytes || type === DataType.array || isVector(type)
 }
 
 function* withCopiedResult(task: Task<unknown>): Task<unknown> {
