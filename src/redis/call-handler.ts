@@ -10,11 +10,17 @@ import type { BlockingRequest } from './blocking-request.ts'
 import type { ParsedCall } from './commands/holdfast-call.ts'
 import type { DataRequest, ReservePosition } from './data-request.ts'
 
-/** With a `refusal`, the arguments of the call did not fit into memory and were discarded. */
-export type CallMemory = { readonly lease: MemoryLease; readonly refusal: StorageError | null }
-
-/** Resolves with the encoded outcome, and never rejects. */
-export type CallHandler = (call: ParsedCall, signal: CancelSignal, memory: CallMemory) => Promise<ByteString>
+/**
+ * Calls `respond` exactly once with the encoded outcome, perhaps before it returns. With a `refusal`, the arguments of the call did
+ * not fit into memory and were discarded.
+ */
+export type CallHandler = (
+  call: ParsedCall,
+  signal: CancelSignal,
+  lease: MemoryLease,
+  refusal: StorageError | null,
+  respond: (outcome: ByteString) => void,
+) => void
 
 export type CallHandlerFactory = (caller: {
   readonly principal: Principal

@@ -64,10 +64,9 @@ export function createCommandTable(
       return arityFits(entry.info, args.length) ? entry : wrongArity(entry.info.name)
     },
     describe: (name) => {
-      const [container, subcommand] = lowerCase(name).split('|', 2)
-      const entry = byName.get(container as string)
-      if (entry === undefined || subcommand === undefined) return entry ?? null
-      return entry.subcommandsByName?.get(subcommand) ?? null
+      if (!name.includes('|')) return find(name) ?? null
+      const [container, subcommand] = lowerCase(name).split('|', 2) as [string, string]
+      return byName.get(container)?.subcommandsByName?.get(subcommand) ?? null
     },
   }
 }

@@ -57,7 +57,7 @@ export function parseKeyChanges(
   checks: readonly Check[],
   given: readonly (readonly ByteString[])[],
 ): Pick<MemberRequest, 'checks' | 'commands'> | KeysRefused {
-  if (![checks, given].every(Array.isArray))
+  if (!Array.isArray(checks as unknown) || !Array.isArray(given as unknown))
     throw invalidArgument('a commit takes arrays of checks and commands')
   if (checks.length + given.length === 0) return { checks: [], commands: [] }
   const commands: ParsedCommand[] = []

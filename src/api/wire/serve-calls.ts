@@ -9,7 +9,7 @@ import type { ByteString } from '../../base/bytes.ts'
 import { StorageError, storageError } from '../../base/errors/errors.ts'
 import type { CallHandlerFactory } from '../../redis/call-handler.ts'
 import type { TableEntry } from '../../redis/command-table.ts'
-import { parseDurationMs } from '../../redis/commands/holdfast-call.ts'
+import { type ParsedCall, parseDurationMs } from '../../redis/commands/holdfast-call.ts'
 import { REDIS_COMMANDS } from '../../redis/redis-commands.ts'
 import type { RunningNode } from '../../server/node/node-options.ts'
 import { type Action, describedTable, type OfTable } from '../../server/tables/call/call.ts'
@@ -45,42 +45,42 @@ const DECODING_BUDGET = 8_000_000
 export function serveCalls(node: RunningNode, toStoreUrl: (text: string) => string): CallHandlerFactory {
   return ({ principal, origin, keys, wallMs }) => {
     const execute = createExecutor({ node, toStoreUrl, principal, origin, keys })
-    return async ({ operation, chunks, requestId, database }, signal, { lease, refusal }) => {
+    /** Answers the messages of the transport itself. */
+    const answer = async (call: ParsedCall): Promise<unknown> => {
+      const { operation, database } = call
+      if (operation === 'hello') return hello(wallMs())
+      if (operation === 'probe') return probe(node)
+      if (operation === 'loads')
+        return visibleLoads(node.awaitedLoads(), database || DEFAULT_DATABASE, principal)
+      if (operation !== 'placement') throw unknownOperation(operation)
+      return placementOf(node, database, decodeArguments(call)[0], { principal, origin })
+    }
+    return (call, signal, lease, refusal, respond) => {
+      const { operation, bytes, requestId, database } = call
       // The report is JSON, because `holdfast/client` reads it too and does not load the value codec.
       if (operation === 'report')
-        return JSON.stringify(await node.healthProbe.report(parseDurationMs(chunks[0])))
+        return void node.healthProbe
+          .report(parseDurationMs(call.chunks[0]))
+          .then((report) => respond(JSON.stringify(report)))
+      let result: Promise<unknown>
       try {
         if (refusal !== null) throw refusal
-        const bytes = chunks.reduce((sum, chunk) => sum + chunk.length, 0)
-        let result: unknown
-        if (Object.hasOwn(OPERATIONS, operation))
-          result = await execute(operation as keyof NodeOperations, decodeArguments(chunks, bytes), {
-            bytes,
-            acceptsEncoded: true,
-            database,
-            requestId,
-            signal,
-            lease,
-          })
-        else if (operation === 'hello') result = hello(wallMs())
-        else if (operation === 'probe') await probe(node)
-        else if (operation === 'loads')
-          result = visibleLoads(node.awaitedLoads(), database || DEFAULT_DATABASE, principal)
-        else if (operation === 'placement')
-          result = await placementOf(node, database, decodeArguments(chunks, bytes)[0], { principal, origin })
-        else throw unknownOperation(operation)
-        return encodeOutcome(['answered', result])
+        const options = { bytes, acceptsEncoded: true, database, requestId, signal, lease }
+        result = Object.hasOwn(OPERATIONS, operation)
+          ? execute(operation as keyof NodeOperations, decodeArguments(call), options)
+          : answer(call)
       } catch (error) {
-        return encodeOutcome([
-          verdictOf(error),
-          { ...fieldsOf(error), ...(error instanceof Rejection && { isFinal: true }) },
-        ])
+        return respond(encodeFailure(error))
       }
+      void result.then(
+        (value) => respond(encodeResult(value)),
+        (error: unknown) => respond(encodeFailure(error)),
+      )
     }
   }
 }
 
-function decodeArguments(chunks: readonly ByteString[], length: number): readonly unknown[] {
+function decodeArguments({ chunks, bytes: length }: ParsedCall): readonly unknown[] {
   if (length > CALL_BYTES_MAX)
     throw invalidArgument(`a call has at most ${CALL_BYTES_MAX} bytes; split it`, { kind: 'requestTooLarge' })
   const args =
@@ -99,8 +99,21 @@ function joined(chunks: readonly ByteString[], length: number): Buffer {
   return bytes
 }
 
-function encodeOutcome(outcome: Outcome): ByteString {
-  return withEncoding(outcome, (bytes, length) => bytes.latin1Slice(0, length))
+function encodeResult(result: unknown): ByteString {
+  try {
+    return withEncoding(['answered', result] satisfies Outcome, latin1Of)
+  } catch (error) {
+    return encodeFailure(error)
+  }
+}
+
+function encodeFailure(error: unknown): ByteString {
+  const fields = { ...fieldsOf(error), ...(error instanceof Rejection && ({ isFinal: true } as const)) }
+  return withEncoding([verdictOf(error), fields] satisfies Outcome, latin1Of)
+}
+
+function latin1Of(bytes: Buffer, length: number): ByteString {
+  return bytes.latin1Slice(0, length)
 }
 
 function verdictOf(error: unknown): FailureVerdict {

@@ -9,6 +9,7 @@ import { authorize } from './authorization.ts'
 
 /** The internal commands with which a gateway implements WATCH. */
 const WATCH_STEPS: ReadonlySet<string> = new Set(['holdfast.revisions', 'holdfast.watch'])
+const WIDE_CHARACTER = /[\u0100-\uffff]/
 const NOT_BYTES = error('ERR arguments must be byte strings')
 const TOO_LONG = error('ERR string exceeds maximum allowed size (proto-max-bulk-len)')
 
@@ -20,13 +21,17 @@ export function refusalOf(
   const nowMs = server.monotonicMs()
   for (const args of plainCommandsOf(request)) {
     // Reject arguments that are not byte strings, so that the ACL check and the state machine see the same bytes.
-    if (!args.every((arg) => typeof arg === 'string' && !/[\u0100-\uffff]/.test(arg))) return NOT_BYTES
+    if (!args.every(isByteString)) return NOT_BYTES
     const entry = table.describe(args[0] as ByteString) as TableEntry | null
     const refusal = entry === null ? unknownCommand(args) : authorize(session, server, entry, args, nowMs)
     if (refusal !== null) return refusal
     if (args.some(({ length }) => length > server.configuration.maxBulkBytes)) return TOO_LONG
   }
   return null
+}
+
+function isByteString(arg: unknown): boolean {
+  return typeof arg === 'string' && !WIDE_CHARACTER.test(arg)
 }
 
 function plainCommandsOf(request: DataRequest): readonly (readonly ByteString[])[] {

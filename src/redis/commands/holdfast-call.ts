@@ -35,8 +35,12 @@ export type ParsedCall = {
   readonly requestId: DedupTag | null
   /** The encoded arguments. */
   readonly chunks: readonly ByteString[]
+  /** The total length of `chunks`. */
+  readonly bytes: number
 }
 
+const ID = /^(?:0|[1-9]\d{0,14})$/
+const NON_ASCII = /[\x80-\xff]/
 const BAD_VERSION = error(`${MARKERS.otherCallVersion}${CALL_VERSION} of HOLDFAST.CALL`)
 const BAD_ID = error('ERR the call ID must be a non-negative integer')
 const BAD_REQUEST_ID = error('ERR the request ID must be empty, or have four parts')
@@ -50,14 +54,16 @@ export function parseDurationMs(text: ByteString | undefined): number {
 
 /** HOLDFAST.CALL version id operation database request-id [chunk ...] */
 export function parseCall(words: readonly ByteString[]): ParsedCall | ErrorReply {
-  const [, version = '', id = '', operation = '', database = '', tag = ''] = words
+  const { 1: version = '', 2: id = '', 3: operation = '', 4: database = '', 5: tag = '' } = words
   if (version !== CALL_VERSION && !EARLIER_VERSIONS.includes(version)) return BAD_VERSION
-  if (!/^(0|[1-9]\d{0,14})$/.test(id)) return BAD_ID
+  if (!ID.test(id)) return BAD_ID
   const parts = tag === '' ? null : tag.split(' ', 5)
   if (parts !== null && parts.length !== 4) return BAD_REQUEST_ID
-  const requestId = parts === null ? null : parseTag(parts)
+  const requestId = parts === null ? null : parseTag(parts, 0)
   if (requestId !== null && 'kind' in requestId) return requestId
   const chunks = words.slice(HEADER_WORDS)
+  let bytes = 0
+  for (let at = HEADER_WORDS; at < words.length; at++) bytes += (words[at] as ByteString).length
   // `holdfast/client` sends these two messages with version 1, so that it works with the nodes of every release.
   const isHealthCheck = version === '1' && (operation === 'report' || (operation === 'ping' && id !== '0'))
   return {
@@ -65,8 +71,9 @@ export function parseCall(words: readonly ByteString[]): ParsedCall | ErrorReply
     isOutdated: version !== CALL_VERSION && !isHealthCheck,
     id: Number(id),
     operation,
-    database: bytesToUtf8(database),
+    database: NON_ASCII.test(database) ? bytesToUtf8(database) : database,
     requestId,
     chunks,
+    bytes,
   }
 }

@@ -2,6 +2,7 @@
  * HOLDFAST.ONCE session started-ms sequence lowest command [argument ...]: runs a write or EXEC under a client's own
  * replicated session, so that a retry through any node returns the first reply instead of executing again.
  */
+import { Buffer } from 'node:buffer'
 import type { ByteString } from '../../base/bytes.ts'
 import type { DedupTag } from '../../state/keys/command.ts'
 import { type ErrorReply, error } from '../../state/keys/reply.ts'
@@ -31,6 +32,9 @@ export type TaggedCommand = {
   readonly args: ByteString[]
 }
 
+const SESSION = /^[\da-f]{32}$/i
+const POSITIVE = /^[1-9]\d{0,14}$/
+const SESSION_BYTES = Buffer.alloc(16)
 const BAD_SESSION = error('ERR the session must be 32 hexadecimal digits')
 const BAD_NUMBERS = error(
   'ERR started-ms, sequence and lowest must be positive integers, with lowest <= sequence',
@@ -42,7 +46,7 @@ export function parseOnce(
   table: CommandTable,
   isInMulti: boolean,
 ): TaggedCommand | ErrorReply {
-  const tag = parseTag(words.slice(1, ONCE_PREFIX_WORDS))
+  const tag = parseTag(words, 1)
   if ('kind' in tag) return tag
   const args = words.slice(ONCE_PREFIX_WORDS)
   const entry = table.resolve(args)
@@ -55,19 +59,20 @@ export function parseOnce(
   return { kind: 'tagged', tag, entry, args }
 }
 
-/** Memoizes the decoded session ID, because consecutive commands usually share it. */
-let lastSession: { readonly hex: ByteString; readonly id: ByteString } | undefined
+/** Parses four words from position `at`: session, started-ms, sequence and lowest. */
+export function parseTag(words: readonly ByteString[], at: number): DedupTag | ErrorReply {
+  const session = words[at] ?? ''
+  if (!SESSION.test(session)) return BAD_SESSION
+  const startedMs = positiveOrZero(words[at + 1])
+  const sequence = positiveOrZero(words[at + 2])
+  const lowestUnacknowledged = positiveOrZero(words[at + 3])
+  if (startedMs === 0 || lowestUnacknowledged === 0 || lowestUnacknowledged > sequence) return BAD_NUMBERS
+  const id = SESSION_BYTES.latin1Slice(0, SESSION_BYTES.write(session, 'hex'))
+  return { id, startedMs, sequence, lowestUnacknowledged }
+}
 
-/** `words`: session, started-ms, sequence and lowest. */
-export function parseTag([session = '', ...numbers]: readonly ByteString[]): DedupTag | ErrorReply {
-  if (lastSession?.hex !== session) {
-    if (!/^[\da-f]{32}$/i.test(session)) return BAD_SESSION
-    lastSession = { hex: session, id: Buffer.from(session, 'hex').toString('latin1') }
-  }
-  if (!numbers.every((word) => /^[1-9]\d{0,14}$/.test(word))) return BAD_NUMBERS
-  const [startedMs, sequence, lowestUnacknowledged] = numbers.map(Number) as [number, number, number]
-  if (lowestUnacknowledged > sequence) return BAD_NUMBERS
-  return { id: lastSession.id, startedMs, sequence, lowestUnacknowledged }
+function positiveOrZero(word = ''): number {
+  return POSITIVE.test(word) ? Number(word) : 0
 }
 
 /**
