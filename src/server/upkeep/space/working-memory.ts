@@ -32,6 +32,7 @@ import {
 import type { Clock, Timer } from '../../../env/clock.ts'
 import { type Memory, type ProcessMemory, UNLIMITED_MEMORY } from '../../../env/memory.ts'
 import { GarbageMeter } from './garbage-meter.ts'
+import { Account, type Ledger } from './memory-account.ts'
 import { heapRefusal, refusal } from './memory-refusals.ts'
 
 const MIB = 1024 * 1024
@@ -66,20 +67,6 @@ export type WorkingMemoryUsage = {
   readonly waitingBytes: number
   /** The memory that concurrent calls may lease at present. */
   readonly limitBytes: number
-}
-
-type Account = {
-  readonly number: number
-  readonly isNested: boolean
-  readonly parts: Map<unknown, number>
-  bytes: number
-  /** When the call last asked for memory or was granted it. */
-  activeMs: number
-  waitCount: number
-  /** The numbers of the call's frames that are in a commit queue, and of those that are executing in a round of their own. */
-  readonly frames: { queued: number; awaited: number }
-  isReleased: boolean
-  wasRefused?: true
 }
 
 type Wait = PromiseWithResolvers<void> & {
@@ -152,40 +139,24 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   }
 
   open(costs: MemoryCosts): MemoryLease {
-    const number = ++this.#lastNumber
-    const account: Account = {
-      number,
-      isNested: costs.isNested === true,
-      parts: new Map(),
-      bytes: 0,
-      activeMs: 0,
-      waitCount: 0,
-      frames: { queued: 0, awaited: 0 },
-      isReleased: false,
-    }
-    return {
-      costs,
-      hold: (part, bytes, bytesMin = bytes) =>
-        this.#hold(account, part, Math.ceil(bytes), Math.ceil(bytesMin)),
-      offer: (part) => {
-        // All offers together take half of the memory, so that reads that wait for a load cannot starve it.
-        const unofferedBytes = this.#spareBytes() - this.#sharedBytes / 2
-        const bytes = this.#waits.length > 0 ? 0 : Math.max(0, Math.floor(unofferedBytes / 2))
-        this.#set(account, part, bytes)
-        return bytes
-      },
-      heldBeside: (part) => account.bytes - (account.parts.get(part) ?? 0),
-      free: (part) => {
-        this.#addGarbage(account.parts.get(part) ?? 0)
-        this.#set(account, part, 0)
-      },
-      lendTo: (reads) => (account.bytes === 0 ? reads : this.#lend(account, reads)),
-      markQueued: (ended) => {
-        if (account.bytes > 0) countUntil(ended, account.frames, 'queued')
-      },
-      markAwaited: (ended) => countUntil(ended, account.frames, 'awaited'),
-      release: () => this.#release(account),
-    }
+    return new Account(this.#ledger, ++this.#lastNumber, costs)
+  }
+
+  readonly #ledger: Ledger = {
+    hold: (account, part, bytes, bytesMin) => this.#hold(account, part, bytes, bytesMin),
+    offer: (account, part) => {
+      // All offers together take half of the memory, so that reads that wait for a load cannot starve it.
+      const unofferedBytes = this.#spareBytes() - this.#sharedBytes / 2
+      const bytes = this.#waits.length > 0 ? 0 : Math.max(0, Math.floor(unofferedBytes / 2))
+      this.#set(account, part, bytes)
+      return bytes
+    },
+    free: (account, part) => {
+      this.#addGarbage(account.bytesOf(part))
+      this.#set(account, part, 0)
+    },
+    lend: (account, reads) => this.#lend(account, reads),
+    release: (account) => this.#release(account),
   }
 
   /** Call periodically, so that `entryBytesMax` need not measure while memory is ample. */
@@ -203,7 +174,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   get usage(): WorkingMemoryUsage {
     this.#assertAccounts()
     const waitingBytes = this.#waits.reduce(
-      (sum, { account, part, bytes }) => sum + Math.max(0, bytes - (account.parts.get(part) ?? 0)),
+      (sum, { account, part, bytes }) => sum + Math.max(0, bytes - account.bytesOf(part)),
       this.#awaitedBytes,
     )
     return { leasedBytes: this.#heldBytes, waitingBytes, limitBytes: Math.floor(this.#sharedBytes) }
@@ -325,7 +296,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
   #hold(account: Account, part: unknown, bytes: number, bytesMin: number): Promise<void> | null {
     assert(bytesMin >= 0 && bytesMin <= bytes, 'the size of a lease is invalid')
-    const growth = bytes - (account.parts.get(part) ?? 0)
+    const growth = bytes - account.bytesOf(part)
     if (account.isReleased) return growth > 0 ? Promise.reject(storageError('cancelled')) : null
     if (bytes >= MIB) {
       const mib = Math.floor(Math.min(account.bytes + growth, MODERATE_BYTES_MAX) / MIB)
@@ -348,9 +319,9 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
 
   #set(account: Account, part: unknown, bytes: number): void {
     if (account.isReleased) return
-    const growth = bytes - (account.parts.get(part) ?? 0)
-    if (bytes === 0) account.parts.delete(part)
-    else account.parts.set(part, bytes)
+    const growth = bytes - account.bytesOf(part)
+    if (bytes === 0) account.parts?.delete(part)
+    else (account.parts ??= new Map()).set(part, bytes)
     account.bytes += growth
     account.activeMs = this.#sources.clock.monotonicMs()
     this.#heldBytes += growth
@@ -423,7 +394,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     for (const { parts, bytes, isReleased } of this.#accounts) {
       assert(!isReleased, 'a released lease holds memory')
       assert.equal(
-        [...parts.values()].reduce((sum, part) => sum + part, 0),
+        [...(parts?.values() ?? [])].reduce((sum, part) => sum + part, 0),
         bytes,
         'a lease differs from the sum of its parts',
       )
@@ -472,7 +443,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   #nextWait(): Wait | undefined {
     const borrowing = this.#loans.size > 0 && this.#waits.find((wait) => this.#loansFor(wait).length > 0)
     if (borrowing) return borrowing
-    const front = this.#waits.find(({ account }) => account.frames.awaited > 0)
+    const front = this.#waits.find(({ account }) => account.awaitedFrames > 0)
     if (front !== undefined) return front
     const nested = this.#waits.find(({ account }) => account.isNested)
     const isAwaited = nested !== undefined && [...this.#accounts].some((one) => this.#mayAwait(one, nested))
@@ -495,16 +466,15 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     let [runningBytes, stoppedBytes] = [this.#awaitedBytes, 0]
     for (const other of this.#accounts) {
       if (other === wait.account) continue
-      const isBehind =
-        wait.account.frames.awaited > 0 && other.frames.queued > 0 && other.frames.awaited === 0
+      const isBehind = wait.account.awaitedFrames > 0 && other.queuedFrames > 0 && other.awaitedFrames === 0
       const isPaused = isBehind || other.waitCount > 0 || loans.some(({ lender }) => lender === other)
       // A nested lease may be what that call is waiting for.
-      const isComputing = !wait.account.isNested && (other.parts.has('parsed') || other.parts.has('values'))
+      const isComputing = !wait.account.isNested && other.bytesOf('parsed') + other.bytesOf('values') > 0
       if (!isPaused && nowMs - other.activeMs < (isComputing ? COMPUTING_MS_MAX : STALLED_MS))
         runningBytes += other.bytes
       else stoppedBytes += other.bytes
       if (!isPaused && this.#mayAwait(other, wait))
-        for (const name of REQUEST_PARTS) runningBytes -= other.parts.get(name) ?? 0
+        for (const name of REQUEST_PARTS) runningBytes -= other.bytesOf(name)
     }
     return { runningBytes, stoppedBytes }
   }
@@ -515,7 +485,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     const nowMs = this.#sources.clock.monotonicMs()
     const loans = this.#loansFor(wait)
     const { runningBytes, stoppedBytes } = this.#othersOf(wait, loans)
-    const ownBytes = account.bytes - (account.parts.get(part) ?? 0)
+    const ownBytes = account.bytes - account.bytesOf(part)
     if (this.#isHeapFull()) {
       // What the call has read may fill the heap itself. Otherwise running calls, unsent replies and unflushed writes may free it.
       const isTooLarge = ownBytes > this.#heap.limitBytes && runningBytes + stoppedBytes === 0
@@ -587,10 +557,4 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
       if (this.#reclaimingUntilMs === untilMs) this.#reclaimingUntilMs = Number.NEGATIVE_INFINITY
     })
   }
-}
-
-function countUntil(ended: Promise<unknown>, counts: Account['frames'], name: keyof Account['frames']): void {
-  counts[name] += 1
-  const end = (): void => void (counts[name] -= 1)
-  ended.then(end, end)
 }
