@@ -86,9 +86,9 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
   // Constraint revisions and generated keys
   'frame-revision-unchecked': [
     checks('that was planned before a reference existed is planned again'),
-    `${QUEUE}/round.ts`,
-    'isPlannedFor(known, frame) ||',
-    'true ||',
+    `${QUEUE}/commit-queue.ts`,
+    '!isPlannedFor(this.sources.catalog.known, frame)',
+    'false',
   ],
   'command-claims-newer-revision': [
     checks('that was planned before a reference existed is planned again'),

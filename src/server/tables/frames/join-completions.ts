@@ -16,7 +16,9 @@ type JoinedCommands = {
 }
 
 export function joinCompletions(given: Commands): JoinedCommands {
-  const byQueue = Map.groupBy(given.filter(isCompletion), ({ args }) => args[1])
+  const completions = given.filter(isCompletion)
+  if (completions.length < 2) return { commands: given, divide: (replies) => replies }
+  const byQueue = Map.groupBy(completions, ({ args }) => args[1])
   // Joining moves completions forward, so leave out each queue that another command names.
   for (const command of given)
     if (!isCompletion(command)) for (const word of command.args) byQueue.delete(word)

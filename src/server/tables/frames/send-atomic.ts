@@ -55,6 +55,7 @@ export type AtomicResult =
   /** No single group owns all the slots. The commit was not applied, and never will be. */
   | { readonly kind: 'split' }
 
+type Writable<Fields> = { -readonly [Name in keyof Fields]: Fields[Name] }
 type Router = Pick<ShardRouter, 'send' | 'throttle'> & Partial<Pick<ShardRouter, 'ordersAllSlots'>>
 
 export async function sendAtomic(
@@ -74,26 +75,23 @@ export async function sendAtomic(
   const slots = new Set(keySlots)
   for (const { shard } of shards) slots.add(slotOfShard(shard))
   // The session must move with the data, so it is kept in the slot of the first key or shard.
-  const [slot = 0] = slots
-  const databases = commands.map(({ database }) => database)
+  const slot = slots.values().next().value ?? 0
   // A session in the first member's slot would not order the other members among the writes to their own slots.
   const losesOrder =
     ordersAllSlots === true && tag !== null && slots.size > 1 && router.ordersAllSlots?.(slots) !== true
   const orderedSlots = losesOrder ? otherSessionSlots(router, [...slots]) : null
-  const command: AtomicCommand = {
+  const atomic: Writable<AtomicCommand['atomic']> = { slot, shards, reusesTag: tag !== null }
+  if (outbox !== undefined) atomic.outbox = outbox
+  if (orderedSlots !== null) atomic.orderedSlots = orderedSlots
+  const command: Writable<AtomicCommand> = {
     kind: 'transaction',
     watches: checks,
     commands: commands.map(({ args }) => args),
-    ...(databases.some((database) => database !== 0) ? { databases } : {}),
     session: tag,
-    atomic: {
-      slot,
-      shards,
-      reusesTag: tag !== null,
-      ...(outbox && { outbox }),
-      ...(orderedSlots && { orderedSlots }),
-    },
+    atomic,
   }
+  if (commands.some(({ database }) => database !== 0))
+    command.databases = commands.map(({ database }) => database)
   const sent =
     (losesOrder && orderedSlots === null) || mustSplit
       ? ({ kind: 'split', command } as const)

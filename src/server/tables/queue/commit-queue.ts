@@ -14,7 +14,14 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import type { GroupId } from '../../../base/ids.ts'
 import type { ReadContext } from '../call/call.ts'
-import type { Frame, FrameMember, FrameReply, FrameShard, Sending } from '../frames/frame.ts'
+import {
+  type Frame,
+  type FrameMember,
+  type FrameReply,
+  type FrameShard,
+  isPlannedFor,
+  type Sending,
+} from '../frames/frame.ts'
 import { Holds } from './holds.ts'
 import { QueuedFrame } from './queued-frame.ts'
 import { Round } from './round.ts'
@@ -95,18 +102,17 @@ export class CommitQueue implements RoundOwner {
     this.#isScheduled = false
     const { states, isPipelined } = this
     const started: Round[] = []
-    const shared = new Map<ByteString, Round>()
-    const awaited = new Set<ByteString>()
+    let awaited: Set<ByteString> | undefined
     this.#waiting = this.#waiting.filter((queued) => {
       const { frame, context, reply } = queued
       // The client of a closed connection is about to retry through another node.
       if (context.signal?.aborted === true) return void reply.reject(context.signal.reason)
       const kind = this.#kindOf(frame)
-      const open = queued.isAlone ? undefined : shared.get(kind)
+      const open = queued.isAlone ? undefined : started.findLast((one) => one.kind === kind)
       const round = open?.hasSpaceFor(queued) === true ? open : undefined
       const busy = frame.shards.filter(
         (one) =>
-          awaited.has(one.shard) ||
+          awaited?.has(one.shard) === true ||
           !states.admits(
             one,
             round,
@@ -114,9 +120,9 @@ export class CommitQueue implements RoundOwner {
           ),
       )
       if (busy.length === 0) {
-        const joined = round ?? new Round(this)
+        if (!isPlannedFor(this.sources.catalog.known, frame)) return void reply.resolve({ kind: 'outdated' })
+        const joined = round ?? new Round(this, queued, kind)
         if (round === undefined) started.push(joined)
-        if (round === undefined && !queued.isAlone) shared.set(kind, joined)
         return void joined.add(queued)
       }
       if (this.#mustSplit(frame)) return void reply.resolve({ kind: 'split' })
@@ -124,6 +130,7 @@ export class CommitQueue implements RoundOwner {
       const slow = busy.filter(this.#isSlowOn)
       if (queued.awaited === null || slow.length > 0) queued.awaited = new Set()
       for (const { shard } of slow.length > 0 ? slow : busy) queued.awaited.add(shard)
+      awaited ??= new Set()
       for (const shard of queued.awaited) awaited.add(shard)
       return true
     })

@@ -22,7 +22,13 @@ import {
   parseGuardedOutcome,
   type WriteGuards,
 } from '../../../state/tables/shard/guarded-write.ts'
-import { type Frame, type FrameKeys, type FrameReply, hasSucceeded } from '../frames/frame.ts'
+import {
+  type Frame,
+  type FrameKeys,
+  type FrameReply,
+  type FrameShard,
+  hasSucceeded,
+} from '../frames/frame.ts'
 import { joinCompletions } from '../frames/join-completions.ts'
 import { noteOfFrame, noteOfWrite } from '../frames/notes.ts'
 import { type AtomicRequest, type AtomicResult, NO_KEYS, sendAtomic } from '../frames/send-atomic.ts'
@@ -76,8 +82,10 @@ export function buildCommand(
   const notes = frames.map(({ frame, outcomes }) =>
     frame.kind === 'write' ? '' : noteOfFrame(frame, outcomes, newId),
   )
-  for (const [position, { frame, shards, outcomes }] of frames.entries())
-    for (const [at, { reads, isParent, givenKeys, generatedKeys, receipts }] of frame.shards.entries()) {
+  for (let position = 0; position < frames.length; position++) {
+    const { frame, shards, outcomes } = frames[position] as ExecutedFrame
+    for (let at = 0; at < shards.length; at++) {
+      const { reads, isParent, givenKeys, generatedKeys, receipts } = frame.shards[at] as FrameShard
       const shard = shards[at] as RoundShard
       const isWritten = written.has(shard)
       // The receipts in the written shards remain if the table of the first shard is dropped.
@@ -107,21 +115,23 @@ export function buildCommand(
           guards.requests = [...(guards.requests ?? []), { result, note, ...receipt }]
         continue
       }
-      const [receipt] = receipts
+      const receipt = receipts[0]
       if (receipt !== undefined) guards.request = { result, ...receipt }
       if (note !== '' && (receipt !== undefined || (at === 0 && frame.keys !== null))) guards.note = note
     }
+  }
 
   // A shard that recognises a retry skips only its own step, so it must refuse a command that has other parts.
   const isCompound = steps.size > 1 || frames[0]?.frame.keys !== null
-  const writes = Array.from(steps, ([shard, guards]) => {
+  const writes: Command['writes'][number][] = []
+  steps.forEach((guards, shard) => {
     const batches = written.get(shard) ?? []
     if (isCompound && guards.request !== undefined) guards.mustBeNew = true
     if (shard.sequence !== null && batches.length > 0) {
       shard.sequence += batches.length
       shard.follows = id
     }
-    return { shard: shard.shard, batches, guards }
+    writes.push({ shard: shard.shard, batches, guards })
   })
   const refusesRetries = writes.some(({ guards }) => (guards.mustBeNew ?? guards.requests) !== undefined)
   return { frames, writes, note: notes[0] ?? '', refusesRetries }
@@ -154,9 +164,9 @@ export function onlyChecksSequences({ frames, writes }: Command): boolean {
 
 /** Submits the command before it returns, so that consecutive commands reach the log in order. */
 export async function sendCommand(router: ShardRouter, { frames, writes }: Command): Promise<AtomicResult> {
-  const [{ frame, outcomes }] = frames as [ExecutedFrame]
+  const { frame, outcomes } = frames[0] as ExecutedFrame
   const shards = writes.map(stepOf)
-  const [only] = shards
+  const only = shards[0]
   if (only !== undefined && shards.length === 1 && frame.keys === null) {
     const reply = await router.ask(only.shard, only.args, true)
     return isAccepted(reply)
@@ -181,7 +191,7 @@ export function keysOfCommand(
   )
   return {
     slots: keys.slots,
-    checks: keys.checks.filter(([member]) => isChecked(member)).map(([, check]) => check),
+    checks: keys.checks.filter((one) => isChecked(one[0])).map((one) => one[1]),
     commands: members.length > 1 ? joinCompletions(commands).commands : commands,
     tag: keys.tag,
     ordersAllSlots: kind === 'ordered' && members.length > 1,

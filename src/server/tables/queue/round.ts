@@ -12,7 +12,7 @@
 
 import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError } from '../../../base/errors/errors.ts'
-import { MEMORY_COSTS, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
+import { MEMORY_COSTS } from '../../../base/memory-lease.ts'
 import type { Timer } from '../../../env/clock.ts'
 import { randomHex } from '../../../env/random.ts'
 import { type Table, tableWithId } from '../../../state/tables/catalog/tables.ts'
@@ -27,7 +27,7 @@ import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import type { WriteGuards } from '../../../state/tables/shard/guarded-write.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import type { ReadContext } from '../call/call.ts'
-import { type FrameShard, isPlannedFor } from '../frames/frame.ts'
+import type { FrameShard } from '../frames/frame.ts'
 import { NO_KEYS, sendAtomic } from '../frames/send-atomic.ts'
 import { stepOf } from '../frames/shard-steps.ts'
 import { readContextOf, ShardAttempt } from '../store/shard-attempt.ts'
@@ -54,30 +54,41 @@ type Shard = RoundShard & {
   readonly revision: string
   readonly pending: readonly PendingWrite[]
   readonly attempt: ShardAttempt<ReadContext>
-  isRead: boolean
   /** The holds that the execution has obeyed. */
   holds: readonly Hold[]
 }
 
 export class Round {
+  /** The frames of this kind may join the round. Null if it belongs to one frame. */
+  readonly kind: ByteString | null
   readonly #queue: RoundOwner
+  readonly #context: ReadContext
   readonly #startedMs: number
   /** The frames of each command that has not been proposed. */
-  #commands: QueuedFrame[][] = []
-  /** The shards that the round occupies. Each is null until a frame that uses it has passed `#admit`. */
-  readonly #shards = new Map<ByteString, Shard | null>()
+  readonly #commands: QueuedFrame[][] = []
+  /** The shards that the round occupies. */
+  readonly #shards = new Map<ByteString, Shard>()
   /** The same shards, in the order of the executor's stores. */
   readonly #stores: Shard[] = []
   #frameCount = 0
   #bytes = 0
-  #readsRows = false
+  #isStrict = false
+  /** The first frame that must reserve its shards. */
+  #starving: QueuedFrame | undefined
   #isSlow = false
   #slowTimer: Timer | null = null
   #reserve: WriteGuards['reserve']
 
-  constructor(queue: RoundOwner) {
+  /** The caller must add `first`, and start the round in the same event loop iteration. */
+  constructor(queue: RoundOwner, first: QueuedFrame, kind: ByteString) {
+    const { sources } = queue
+    this.kind = first.isAlone ? null : kind
     this.#queue = queue
-    this.#startedMs = queue.sources.clock.monotonicMs()
+    // The frames of a shared round are small, so it needs its lease only for the rows that it fetches from other views.
+    this.#context = first.isAlone
+      ? first.context
+      : readContextOf(sources, sources.workingMemory.open(MEMORY_COSTS.peer))
+    this.#startedMs = sources.clock.monotonicMs()
   }
 
   /** Call for a frame that waits for this round. If the round is not slow yet, the queue is advanced once it is. */
@@ -96,20 +107,18 @@ export class Round {
     return this.#frameCount < FRAMES_MAX && this.#bytes + queued.frame.bytes <= BYTES_MAX
   }
 
+  /** The frame must have been planned for the current version of its tables. */
   add(queued: QueuedFrame): void {
     this.#frameCount += 1
     this.#bytes += queued.frame.bytes
-    for (const { shard, reads } of queued.frame.shards) {
-      this.#readsRows ||= reads !== null
-      this.#shards.set(shard, null)
-      this.#queue.states.beginExecution(shard, this)
+    this.#isStrict ||= queued.isStrict
+    if (queued.refusals >= OPTIMISTIC_ATTEMPTS) this.#starving ??= queued
+    for (const one of queued.frame.shards) {
+      const { attempt } = this.#shards.get(one.shard) ?? this.#open(one)
+      attempt.isRead ||= one.reads !== null
     }
     // A command whose keys fail makes the shards refuse those after it, which then run again. A frame without keys therefore
     // overtakes such commands. It keeps its place behind an atomic commit without checks, whose caller may have sent both.
-    const staysAhead = ([first]: readonly QueuedFrame[]): boolean => {
-      const { kind, keys } = (first as QueuedFrame).frame
-      return keys === null || (kind === 'ordered' && keys.checks.length === 0)
-    }
     const end =
       queued.frame.keys === null ? this.#commands.findLastIndex(staysAhead) + 1 : this.#commands.length
     const last = this.#commands[end - 1]
@@ -118,74 +127,51 @@ export class Round {
   }
 
   start(): void {
-    const { sources } = this.#queue
-    const first = this.#commands[0]?.[0] as QueuedFrame
-    if (first.isAlone) return first.context.lease.markAwaited(this.#run(first.context, false))
-    // The frames of a shared round are small, so it needs a lease only for the rows that it fetches from other views.
-    const lease = (this.#readsRows ? sources.workingMemory : UNLIMITED_LEASES).open(MEMORY_COSTS.peer)
-    void this.#run(readContextOf(sources, lease), true)
+    const ended = this.#run()
+    if (this.kind === null) this.#context.lease.markAwaited(ended)
   }
 
   /** Never rejects. */
-  async #run(context: ReadContext, isShared: boolean): Promise<void> {
+  async #run(): Promise<void> {
     const queue = this.#queue
+    const context = this.#context
+    const isShared = this.kind !== null
     try {
-      const frames = this.#admit(context)
-      if (frames.length === 0) return
-      const read = this.#stores.filter(({ isRead }) => isRead)
-      const starving = frames.find(({ refusals }) => refusals >= OPTIMISTIC_ATTEMPTS)
-      if (starving !== undefined) await this.#reserveShards(read, starving)
-      const unknown = this.#assumeSequences(frames.some(({ isStrict }) => isStrict))
+      if (this.#starving !== undefined) await this.#reserveShards(this.#starving)
+      const unknown = this.#assumeSequences()
       if (unknown.length > 0)
         await Promise.all(unknown.map(async (one) => (one.sequence = await one.attempt.begin())))
       const output = await runRound({
         round: this.#describe(),
         attempts: this.#stores.map(({ attempt }) => attempt),
-        read: read.map(({ attempt }) => attempt),
         bytes: this.#bytes,
         isShared,
         reader: isShared ? queue.sources.reader : context.reader,
         signal: context.signal,
       })
-      if (output !== null && frames[0]?.frame.kind === 'calls')
-        for (const [at, queued] of frames.entries())
-          queued.withEffects = await withEffectsOfCalls(queue.sources, queued.frame, output.frames[at]?.[0])
-      if (output === null) for (const { reply } of frames) reply.resolve({ kind: 'outdated' })
+      if (output !== null && this.#commands[0]?.[0]?.frame.kind === 'calls')
+        await this.#addEffectsOfCalls(output)
+      if (output === null) for (const { reply } of this.#commands.flat()) reply.resolve({ kind: 'outdated' })
       else this.#propose(output)
     } catch (error) {
       this.#onExecutionFailed(error)
     } finally {
       this.#slowTimer?.cancel()
       if (isShared) context.lease.release()
-      for (const shard of this.#shards.keys()) queue.states.endExecution(shard)
+      for (const { shard } of this.#stores) queue.states.endExecution(shard)
       queue.advance()
     }
   }
 
-  /** Answers the frames that were planned for another version of a table. Opens the shards of the others, and returns those frames. */
-  #admit(context: ReadContext): QueuedFrame[] {
-    const { known } = this.#queue.sources.catalog
-    const admitted: QueuedFrame[] = []
-    const commands: QueuedFrame[][] = []
-    for (const frames of this.#commands) {
-      const own = frames.filter(
-        ({ frame, reply }) => isPlannedFor(known, frame) || void reply.resolve({ kind: 'outdated' }),
-      )
-      if (own.length > 0) commands.push(own)
-      admitted.push(...own)
-    }
-    this.#commands = commands
-    for (const { frame } of admitted)
-      for (const one of frame.shards) {
-        const shard = this.#shards.get(one.shard) ?? this.#open(one, context)
-        shard.isRead ||= one.reads !== null
-      }
-    return admitted
+  async #addEffectsOfCalls({ frames }: RoundOutput): Promise<void> {
+    for (const [at, queued] of this.#commands.flat().entries())
+      queued.withEffects = await withEffectsOfCalls(this.#queue.sources, queued.frame, frames[at]?.[0])
   }
 
-  #open({ shard, revision }: FrameShard, context: ReadContext): Shard {
+  #open({ shard, revision }: FrameShard): Shard {
     const { sources, states } = this.#queue
-    const [id, position] = [parseShardId(shard), this.#stores.length]
+    const id = parseShardId(shard)
+    const position = this.#stores.length
     const table = tableWithId(sources.catalog.known, id.collection) as Table
     const opened: Shard = {
       shard,
@@ -193,14 +179,14 @@ export class Round {
       position,
       revision,
       pending: states.pendingOn(shard).filter(({ sequence }) => sequence !== null),
-      attempt: new ShardAttempt(context, table, id.number, position),
-      isRead: false,
+      attempt: new ShardAttempt(this.#context, table, id.number, position),
       holds: [],
       sequence: null,
       follows: undefined,
     }
     this.#shards.set(shard, opened)
     this.#stores.push(opened)
+    states.beginExecution(shard, this)
     return opened
   }
 
@@ -219,17 +205,19 @@ export class Round {
           waitedMs: waitedMs >= LEASE_MS_MAX ? waitedMs : 0,
         })
     const shards = this.#stores.map((one) => ({
-      pending: one.isRead ? one.pending.flatMap(({ batches }) => batches) : [],
+      pending:
+        one.attempt.isRead && one.pending.length > 0 ? one.pending.flatMap(({ batches }) => batches) : [],
       holds: (one.holds = this.#queue.holds.on(one.shard)),
     }))
     return { frames, shards }
   }
 
   /** Sets the sequences that are known without a ReadIndex round, and returns the shards that need one. */
-  #assumeSequences(isStrict: boolean): Shard[] {
+  #assumeSequences(): Shard[] {
     const { isLeader, sources } = this.#queue
     return this.#stores.filter((one) => {
-      const [first, last] = [one.pending[0], one.pending.at(-1)]
+      const first = one.pending[0]
+      const last = one.pending.at(-1)
       if (first !== undefined && last !== undefined) {
         // The view must have every write before the pending ones, whose rows the round lays over it.
         one.attempt.assume(first.sequence as number)
@@ -237,8 +225,9 @@ export class Round {
         one.follows = last.id
         return false
       }
-      if (!one.isRead) return false
-      one.sequence = isLeader && !isStrict ? (sources.feeds.feedOf(one.shard)?.nextSequence ?? null) : null
+      if (!one.attempt.isRead) return false
+      one.sequence =
+        isLeader && !this.#isStrict ? (sources.feeds.feedOf(one.shard)?.nextSequence ?? null) : null
       if (one.sequence !== null) one.attempt.assume(one.sequence)
       return one.sequence === null
     })
@@ -248,7 +237,8 @@ export class Round {
    * Makes other writers wait until this round has been applied. They exist while a second queue serves the shard, for example on
    * a gateway that has no connection to the leader.
    */
-  async #reserveShards(shards: readonly Shard[], { waitedMs, refusals }: QueuedFrame): Promise<void> {
+  async #reserveShards({ waitedMs, refusals }: QueuedFrame): Promise<void> {
+    const shards = this.#stores.filter(({ attempt }) => attempt.isRead)
     if (shards.length === 0) return
     const { random, router } = this.#queue.sources
     // The reservation must outlast the round, which takes about as long as the frame's earlier ones.
@@ -346,4 +336,9 @@ export class Round {
     else queue.repeat([queued])
     return true
   }
+}
+
+function staysAhead(frames: readonly QueuedFrame[]): boolean {
+  const { kind, keys } = (frames[0] as QueuedFrame).frame
+  return keys === null || (kind === 'ordered' && keys.checks.length === 0)
 }

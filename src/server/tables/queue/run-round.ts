@@ -28,10 +28,8 @@ import type { ShardAttempt } from '../store/shard-attempt.ts'
 
 export type RoundRun = {
   readonly round: Round
-  /** One for each store. Those that the round reads must have their sequences. */
+  /** One for each store. If a member depends on its rows or schema, it `isRead` and must have its sequence. */
   readonly attempts: readonly ShardAttempt<ReadContext>[]
-  /** The attempts on whose rows or schema a member depends. */
-  readonly read: readonly ShardAttempt<ReadContext>[]
   readonly bytes: number
   /** Members of several callers share the round, so a slow or failing one is declined. */
   readonly isShared: boolean
@@ -47,35 +45,34 @@ const SHARED_BYTES_MAX = 8 * 1024 * 1024
 const CALLS_BYTES_MAX = 32 * 1024 * 1024
 
 /** Returns null if the schema has changed since the frames were planned, because their rows could erase a new field's values. */
-export async function runRound({
-  round,
-  attempts,
-  read,
-  bytes,
-  isShared,
-  reader,
-  signal,
-}: RoundRun): Promise<RoundOutput | null> {
-  const { clock } = (attempts[0] as ShardAttempt<ReadContext>).call
+export function runRound(run: RoundRun): Promise<RoundOutput | null> {
+  const { round, attempts, isShared } = run
   const isCalling = hasCalls(round)
-  if (isCalling || (read.length > 0 && bytes <= VIEW_BYTES_MAX / 2)) {
-    const request: RoundRequest = {
-      kind: 'round',
-      round,
-      isShared,
-      shards: attempts.map(({ shard }) => shard),
-      revisions: attempts.map(({ layout }) => layout.schema.revision ?? 0),
-      nowMs: clock.wallMs(),
-      clockOffsetMs: clockOffsetOf(clock),
-      resultBytesMax: isCalling ? CALLS_BYTES_MAX : isShared ? SHARED_BYTES_MAX : VIEW_BYTES_MAX,
-    }
-    const reply = await reader.run(request, attempts, signal)
-    if (reply?.kind === 'written') {
-      if (reply.failure !== undefined) throw new RequestError(reply.failure.kind, reply.failure)
-      return reply.output
-    }
-    if (isCalling) return endCalls(round, reply, isShared)
+  if (!isCalling && (run.bytes > VIEW_BYTES_MAX / 2 || !attempts.some(isRead))) return runHere(run)
+  const { clock } = (attempts[0] as ShardAttempt<ReadContext>).call
+  const request: RoundRequest = {
+    kind: 'round',
+    round,
+    isShared,
+    shards: attempts.map(({ shard }) => shard),
+    revisions: attempts.map(({ layout }) => layout.schema.revision ?? 0),
+    nowMs: clock.wallMs(),
+    clockOffsetMs: clockOffsetOf(clock),
+    resultBytesMax: isCalling ? CALLS_BYTES_MAX : isShared ? SHARED_BYTES_MAX : VIEW_BYTES_MAX,
   }
+  return run.reader.run(request, attempts, run.signal).then((reply) => {
+    if (reply?.kind !== 'written') return isCalling ? endCalls(round, reply, isShared) : runHere(run)
+    if (reply.failure !== undefined) throw new RequestError(reply.failure.kind, reply.failure)
+    return reply.output
+  })
+}
+
+function isRead(attempt: ShardAttempt<ReadContext>): boolean {
+  return attempt.isRead
+}
+
+async function runHere({ round, attempts, isShared }: RoundRun): Promise<RoundOutput | null> {
+  const read = attempts.filter(isRead)
   // On this thread, the gateway plans the statements before they join a round.
   const planned = planFrames(round, () => () => null)
   const stores = attempts.map((attempt) => new GatewayStore(attempt))

@@ -44,7 +44,8 @@ export class ShardStates {
     if (pending.length === 0) return true
     // Writes that read nothing depend on no order. A reader could not predict their sequences, so it waits for them.
     if (pending.every(({ sequence }) => sequence === null)) return reads === null
-    if (isBroken || new Set(pending.map((write) => write.round)).size >= roundsMax) return false
+    if (isBroken || roundsMax === 1 || new Set(pending.map((write) => write.round)).size >= roundsMax)
+      return false
     let bytes = 0
     for (const { batches } of pending) for (const { length } of batches) bytes += length
     return (

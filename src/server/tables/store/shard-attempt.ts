@@ -61,6 +61,7 @@ export class ShardAttempt<Context extends ReadContext = Call> {
 
   /** Obtains `sequence` through ReadIndex. */
   begin(): Promise<number> {
+    if (this.sequence !== null) return Promise.resolve(this.sequence)
     const { earlySequences, reader } = this.call
     this.#begun ??= (earlySequences.of(this.layout.id, this.number) ?? reader.nextSequence(this.shard)).then(
       (sequence) => (this.sequence = sequence),
@@ -71,7 +72,6 @@ export class ShardAttempt<Context extends ReadContext = Call> {
   /** Takes the place of `begin` in a round, whose command the shard refuses unless the sequence was current. */
   assume(sequence: number): void {
     this.sequence = sequence
-    this.#begun = Promise.resolve(sequence)
   }
 
   /** Whether a field was added or changed. A catalog that is read after the sequence has every field of the earlier batches. */
