@@ -4,6 +4,7 @@
  * If all members have a header, it leaves their statements encoded.
  */
 
+import type { ByteString } from '../../base/bytes.ts'
 import { isCount, isString } from '../../base/json/json-shape.ts'
 import { internalCommand, type ReservedPosition } from '../../redis/data-request.ts'
 import {
@@ -45,6 +46,7 @@ export type CommitOperations = {
 }
 
 const KINDS = { change: 'write', commit: 'commit', transact: 'transaction' } as const
+const TRANSACTION_OPTIONS = ['isAborted', 'priority', 'tenant']
 const NO_KEYS = { checks: [], commands: [] }
 /** Almost every encoded value takes at least this many bytes. */
 const VALUE_BYTES_MIN = 5
@@ -60,8 +62,12 @@ export function commitOperations(context: OperationContext): CommitOperations {
       const hasHeaders = sent.every(hasHeader)
       const rows = hasHeaders ? sent.map((member) => rowsOfHeader(caller, member)) : decode()
       const members: MemberRequest[] = []
-      for (const member of sent) {
-        const request = requestOfMember(context, member, rows[members.length] as RowRequest[], hasHeaders)
+      let encodedBytes = 0
+      for (let at = 0; at < sent.length; at++) {
+        const member = sent[at] as SentMember
+        const bytes = bytesOf(member)
+        encodedBytes += bytes?.length ?? 0
+        const request = requestOfMember(context, member, rows[at] as RowRequest[], hasHeaders ? bytes : null)
         if ('rows' in request) members.push(request)
         else if (sent.length === 1) return { answers: [['done', request]] }
         else throw invalidArgument('a member of the frame has an invalid or denied command')
@@ -74,7 +80,7 @@ export function commitOperations(context: OperationContext): CommitOperations {
         tag: context.requestId,
         assumed,
         decode: hasHeaders ? decode : undefined,
-        encodedValues: sent.reduce((sum, one) => sum + (bytesOf(one)?.length ?? 0), 0) / VALUE_BYTES_MIN,
+        encodedValues: encodedBytes / VALUE_BYTES_MIN,
       }
       // Nothing before this line may await, or a later command would overtake a commit of keys.
       const { results, placement } = await commit(context, caller, request, () => sizeOf(sent))
@@ -137,14 +143,15 @@ function decodeRows(caller: ServiceClient, sent: readonly SentMember[]): RowRequ
   })
 }
 
+/** `bytes` are the member's statements, if they stay encoded. */
 function requestOfMember(
   context: OperationContext,
   given: SentMember,
   rows: readonly RowRequest[],
-  staysEncoded: boolean,
+  bytes: ByteString | null,
 ): MemberRequest | KeysRefused {
   const options = given[0] === 'transact' ? given[4] : {}
-  if (given[0] === 'transact') checkOptions('a transaction', options, ['isAborted', 'priority', 'tenant'])
+  if (given[0] === 'transact') checkOptions('a transaction', options, TRANSACTION_OPTIONS)
   const { priority, tenant } = options
   if (
     priority !== undefined &&
@@ -154,7 +161,6 @@ function requestOfMember(
   const isAborted = Boolean(options.isAborted)
   const keys = given[0] === 'change' ? NO_KEYS : parseKeyChanges(context, given[1], isAborted ? [] : given[2])
   if ('kind' in keys) return keys
-  const bytes = staysEncoded ? bytesOf(given) : null
   return {
     kind: KINDS[given[0]],
     rows,
@@ -184,11 +190,13 @@ function commit(
       sizeOfFrame(),
     )
   const priority = members.length === 1 ? members[0]?.priority : undefined
-  const reserved = keyReservations.wait(
-    members.flatMap(({ commands }) => commands),
-    priority?.owner,
-    priority?.ticket,
-  )
+  const reserved = keyReservations.isEmpty
+    ? null
+    : keyReservations.wait(
+        members.flatMap(({ commands }) => commands),
+        priority?.owner,
+        priority?.ticket,
+      )
   const send = (): Promise<FrameResult> => caller.commit(request, sizeOfFrame)
   if (reserved !== null && !isOrdered && members.length > 1)
     return caller.commit({ ...request, mustSplit: true }, sizeOfFrame)
@@ -225,7 +233,7 @@ async function reserveKeys(
   }
 }
 
-function answerOf([kind]: SentMember, result: MemberResult): MemberAnswer {
+function answerOf({ 0: kind }: SentMember, result: MemberResult): MemberAnswer {
   if (result.kind === 'again') return ['again']
   if (result.kind === 'failed') return ['failed', fieldsOf(result.error)]
   if (result.kind !== 'committed') return ['done', result]

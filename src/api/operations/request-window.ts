@@ -37,16 +37,22 @@ export function createRequestWindow(requestsMax = WINDOW_REQUESTS): RequestWindo
   /** In the order of their next turns. Empty unless the window has been full. */
   const lanes = new Map<string, Lane>()
   let used = 0
-  const run = async <Result>(cost: number, start: () => Promise<Result>, lane?: Lane): Promise<Result> => {
+  const run = <Result>(cost: number, start: () => Promise<Result>, lane?: Lane): Promise<Result> => {
     used += cost
     if (lane !== undefined) lane.running += 1
-    try {
-      return await start()
-    } finally {
+    const end = (): void => {
       used -= cost
       if (lane !== undefined) lane.running -= 1
       if (lanes.size > 0) advance()
     }
+    let outcome: Promise<Result>
+    try {
+      outcome = start()
+    } catch (error) {
+      outcome = Promise.reject(error as Error)
+    }
+    outcome.then(end, end)
+    return outcome
   }
   const advance = (): void => {
     for (const [name, lane] of lanes) {

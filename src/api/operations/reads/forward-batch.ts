@@ -40,7 +40,8 @@ export async function forwardBatch(
   const sequences = current.includes(null) ? await Promise.all(shards.map(readIndex)) : current
   const sent: RoutedRead[] = []
   const targets: ProgramTarget[] = []
-  for (const [at, routed] of all.entries()) {
+  for (let at = 0; at < all.length; at++) {
+    const routed = all[at] as RoutedRead
     const target = {
       shard: shards[at] as ByteString,
       layout: tableLayoutOf(routed.table),
@@ -62,12 +63,13 @@ export async function forwardBatch(
     clockOffsetMs: clockOffsetOf(clock),
   } as const
   const reply = await reader.run(request, targets)
-  for (const [at, answer] of reply?.kind === 'answers' ? reply.answers.entries() : []) {
-    if (answer === null) continue
+  if (reply?.kind !== 'answers') return
+  reply.answers.forEach((answer, at) => {
+    if (answer === null) return
     const { position, table, number, read, tracked } = sent[at] as RoutedRead
-    const [result, shapeKey, count, rowsExamined] = answer
+    const { 0: result, 1: shapeKey, 2: count, 3: rowsExamined } = answer
     tracked.onForwarded(table, number, () => planForwarded({ read, number }, table)?.operations[0])
     tracked.onAnswered(table, { shapeKey, count, rowsExamined })
     results[position] = { result: new EncodedValue(result) }
-  }
+  })
 }

@@ -52,7 +52,7 @@ function isRead(read: unknown): boolean {
 }
 
 /** The table of a `get`, `query`, `page` or `count`, or of the preview of a read without relations. Undefined for any other read. */
-function tableOfRowRead([operation, first]: BatchedRead): unknown {
+function tableOfRowRead({ 0: operation, 1: first }: BatchedRead): unknown {
   if (operation !== 'preview') return ROW_READS.includes(operation) ? first : undefined
   const statement = first as Statement | undefined
   return statement?.[0] === 'Query' && statement[2] !== 'related' ? statement[1] : undefined
@@ -66,17 +66,22 @@ async function runAll(
   const results: BriefResult[] = reads.map(() => null)
   const routed: RoutedRead[] = []
   const running: Promise<unknown>[] = []
-  for (const [position, one] of reads.entries()) {
+  for (let position = 0; position < reads.length; position++) {
+    const one = reads[position] as BatchedRead
     try {
       const name = caller.forwardsReads ? tableOfRowRead(one) : undefined
       const found =
         name === undefined ? null : brief.authorize(position, QUERY, caller.targetOf('Query', name))
       const route = found && routeCall(one, found.table)
-      if (found && route) routed.push({ position, table: found.table, tracked: found.tracked, ...route })
-      else
-        running.push(
-          runOperation(caller, brief, position, one).then((result) => (results[position] = { result })),
-        )
+      if (found && route)
+        routed.push({
+          position,
+          table: found.table,
+          tracked: found.tracked,
+          read: route.read,
+          number: route.number,
+        })
+      else running.push(runOperation(caller, brief, position, one, results))
     } catch {
       // The read reports its error when it is sent alone, and so does one that rejects.
     }
@@ -86,12 +91,14 @@ async function runAll(
   return results
 }
 
+/** Stores the result at `position` in `results`. */
 async function runOperation(
   caller: ServiceClient,
   { call, authorize }: BriefRead,
   position: number,
-  [operation, ...args]: BatchedRead,
-): Promise<unknown> {
+  one: BatchedRead,
+  results: BriefResult[],
+): Promise<void> {
   const client: ReadClient = {
     forwardsReads: caller.forwardsReads,
     targetOf: (method, name) => caller.targetOf(method, name),
@@ -101,6 +108,6 @@ async function runOperation(
       return action({ ...call, tracked }, table)
     },
   }
-  const bind = BINDERS[operation] ?? rowOperations
-  return await (bind(client) as unknown as Reads)[operation]?.(...args)
+  const bound = (BINDERS[one[0]] ?? rowOperations)(client) as unknown as Reads
+  results[position] = { result: await bound[one[0]]?.(...one.slice(1)) }
 }

@@ -49,9 +49,13 @@ export class KeyReservations {
     await this.#peers.callOthers('reserve', [owner, ticket, leaseMs, names])
   }
 
+  get isEmpty(): boolean {
+    return this.#owners.size === 0
+  }
+
   /** Waits for the present reservations of the written keys, or only for the earlier ones if `owner` passes its `own` ticket. Null if there are none. */
   wait(commands: readonly Command[], owner = -1, own = Number.POSITIVE_INFINITY): Promise<unknown> | null {
-    if (this.#owners.size === 0) return null
+    if (this.isEmpty) return null
     const written = commands
       .filter(mayWrite)
       .flatMap(({ info, args, database }) => commandKeys(info, args).map((key) => nameOf(key, database)))

@@ -54,7 +54,7 @@ export class Activity {
     this.#procedures = measurements.procedures
   }
 
-  /** The caller must pass the call to `endWith`. */
+  /** The caller must pass the call to `end`. */
   begin(method: string, { principal, origin }: Caller, table: Table | null): TrackedCall {
     const call = new TrackedCall(
       ++this.#lastId,
@@ -67,17 +67,11 @@ export class Activity {
     return call
   }
 
-  endWith(call: TrackedCall, outcome: Promise<unknown>, signal: CancelSignal | undefined): void {
-    const end = (failure?: { readonly error: unknown }): void => {
-      this.#running.delete(call.id)
-      call.unlink()
-      call.isAbandoned ||= signal?.aborted === true
-      this.record(call, this.#clock.monotonicMs(), failure)
-    }
-    void outcome.then(
-      () => end(),
-      (error: unknown) => end({ error }),
-    )
+  end(call: TrackedCall, signal: CancelSignal | undefined, failure?: { readonly error: unknown }): void {
+    this.#running.delete(call.id)
+    call.unlink()
+    call.isAbandoned ||= signal?.aborted === true
+    this.record(call, this.#clock.monotonicMs(), failure)
   }
 
   record(call: TrackedCall, nowMs: number, failure?: { readonly error: unknown }): void {

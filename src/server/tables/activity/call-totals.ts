@@ -46,8 +46,8 @@ export class CallTotals {
     }
     // Each member of a frame counts once for each of its tables.
     const lastMembers = new Map<number, number>()
-    for (const [member, statements] of commit.members.entries())
-      for (const { table, shards } of statements) {
+    for (let member = 0; member < commit.members.length; member++)
+      for (const { table, shards } of commit.members[member] ?? []) {
         const last = lastMembers.get(table.id)
         if (last === member) continue
         lastMembers.set(table.id, member)

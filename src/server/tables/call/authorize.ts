@@ -14,8 +14,7 @@ import type { TablesChange } from '../../../state/tables/catalog/change.ts'
 import { type Tables, tableNamed } from '../../../state/tables/catalog/tables.ts'
 import { PermissionDenied } from '../../../state/tables/refusals/request-error.ts'
 import { objectOf } from './audit-calls.ts'
-import type { NamedObjects } from './call.ts'
-import { type Action, type Call, databaseOf } from './call.ts'
+import { type Action, type Call, databaseOf, type NamedObjects } from './call.ts'
 import { ADMIN, METHOD_PRIVILEGES, type Requirement } from './method-privileges.ts'
 
 const READS_MAX = 16
@@ -25,50 +24,55 @@ export function authorized<Request extends NamedObjects, Result>(
   name: string,
   method: Action<Request, Result>,
 ): Action<Request, Result> {
-  return (call, request) =>
-    call.principal.permissions.isAdmin ? method(call, request) : callAuthorized(name, method, call, request)
+  return (call, request) => {
+    if (call.principal.permissions.isAdmin) return method(call, request)
+    const { known } = call.catalog
+    const catalog = new CheckedCatalog(
+      call,
+      name,
+      request,
+      isAuthorized(call, name, request, known) ? known : null,
+    )
+    return catalog.hasPassed && !requirementOf(name).forwardsName
+      ? method({ ...call, catalog }, request)
+      : callAfterReading(name, method, { ...call, catalog }, request)
+  }
 }
 
 /** Whether this node's copy of the grants allows the call on `tables`. It neither rereads them nor audits a denial. */
 export function isAuthorized(call: Call, name: string, request: NamedObjects, tables: Tables): boolean {
   if (call.principal.permissions.isAdmin) return true
-  return agreesWithGrants(call, tables) && meets(call, METHOD_PRIVILEGES.get(name) ?? ADMIN, request, tables)
+  return agreesWithGrants(call, tables) && meets(call, name, request, tables)
 }
 
-function meets(
-  { principal, database }: Call,
-  requirement: Requirement,
-  request: NamedObjects,
-  tables: Tables,
-): boolean {
+function requirementOf(name: string): Requirement {
+  return METHOD_PRIVILEGES.get(name) ?? ADMIN
+}
+
+function meets({ principal, database }: Call, name: string, request: NamedObjects, tables: Tables): boolean {
   return (
     principal.status !== 'revoked' &&
-    requirement.isMet({ principal, rights: rightsOf(principal.permissions), tables, database }, request)
+    requirementOf(name).isMet(
+      { principal, rights: rightsOf(principal.permissions), tables, database },
+      request,
+    )
   )
 }
 
-async function callAuthorized<Request extends NamedObjects, Result>(
+async function callAfterReading<Request extends NamedObjects, Result>(
   name: string,
   method: Action<Request, Result>,
-  call: Call,
+  call: Call & { readonly catalog: CheckedCatalog },
   request: Request,
 ): Promise<Result> {
   const { catalog } = call
-  const requirement = METHOD_PRIVILEGES.get(name) ?? ADMIN
-  const isMet = (tables: Tables): boolean => meets(call, requirement, request, tables)
-  const requireMet = (tables: Tables): void => {
-    if (!isMet(tables)) throw denial(call, name, requirement, request)
-  }
-  const checked = new CheckedCatalog(call, requireMet)
-  const { known } = catalog
-  if (agreesWithGrants(call, known) && isMet(known)) checked.accept(known)
   // Reread before denying: the grant or the alias may have just been created through another node.
-  else await checked.reread()
-  if (!requirement.forwardsName) return method({ ...call, catalog: checked }, request)
-  const found = tableNamed(await checked.read(), databaseOf(call, request), request.name)
-  if (found !== null) checked.restrictChangesTo(found.id)
+  if (!catalog.hasPassed) await catalog.reread()
+  if (!requirementOf(name).forwardsName) return method(call, request)
+  const found = tableNamed(await catalog.read(), databaseOf(call, request), request.name)
+  if (found !== null) catalog.restrictChangesTo(found.id)
   return method(
-    { ...call, catalog: checked, authorizedId: found?.id ?? null },
+    { ...call, authorizedId: found?.id ?? null },
     found === null ? request : { ...request, name: found.name },
   )
 }
@@ -81,14 +85,21 @@ function agreesWithGrants({ access: { state } }: Call, { version, accessRevision
 /** Returns only catalogs on which the call is authorized. */
 class CheckedCatalog {
   readonly #call: Call
-  /** Throws `PermissionDenied` unless the call is authorized on `tables`. */
-  readonly #requireMet: (tables: Tables) => void
-  #checked: Tables | null = null
+  readonly #method: string
+  readonly #request: NamedObjects
+  #checked: Tables | null
   #tableId: number | undefined
 
-  constructor(call: Call, requireMet: (tables: Tables) => void) {
+  /** `checked` is a catalog that has already passed the privilege check. */
+  constructor(call: Call, method: string, request: NamedObjects, checked: Tables | null) {
     this.#call = call
-    this.#requireMet = requireMet
+    this.#method = method
+    this.#request = request
+    this.#checked = checked
+  }
+
+  get hasPassed(): boolean {
+    return this.#checked !== null
   }
 
   /**
@@ -126,10 +137,6 @@ class CheckedCatalog {
     })
   }
 
-  accept(tables: Tables): void {
-    this.#checked = tables
-  }
-
   restrictChangesTo(tableId: number): void {
     this.#tableId = tableId
   }
@@ -149,19 +156,16 @@ class CheckedCatalog {
   #check(tables: Tables): boolean {
     if (tables === this.#checked) return true
     if (!agreesWithGrants(this.#call, tables)) return false
-    this.#requireMet(tables)
-    this.accept(tables)
+    if (!meets(this.#call, this.#method, this.#request, tables))
+      throw denial(this.#call, this.#method, this.#request)
+    this.#checked = tables
     return true
   }
 }
 
 /** Builds the permission error. Its message starts like Milvus', because applications match on that prefix. */
-function denial(
-  call: Call,
-  action: string,
-  { privilege, note }: Requirement,
-  request: NamedObjects,
-): PermissionDenied {
+function denial(call: Call, action: string, request: NamedObjects): PermissionDenied {
+  const { privilege, note } = requirementOf(action)
   const { access, principal, origin } = call
   const { database, target } = objectOf(call, request)
   access.audit({ user: principal.name, origin, action, target, outcome: 'denied' })

@@ -47,14 +47,14 @@ import {
   type MemberRequest,
   placementOf,
   requireOneTenant,
-  validateCommit,
+  validCommandsOf,
 } from './commit-request.ts'
 import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from './deferred-commands.ts'
 import type { ReceiptIn } from './former-targets.ts'
 import { type EndedFrame, type FrameResult, type RecordWrite, resultsOf } from './member-results.ts'
 import { observeCommit } from './observe-commit.ts'
 import { planAgain } from './plan-again.ts'
-import { planMember, type Routed, routeByHeaders, unplannedMember } from './plan-members.ts'
+import { planMembers, type Routed, routeByHeaders, unplannedMember } from './plan-members.ts'
 import { type PlannedStatement, resolveStatements, statementOf } from './resolve-statements.ts'
 import { writeByGroup } from './split-write.ts'
 
@@ -67,7 +67,6 @@ export async function commitFrame(
   request: CommitRequest,
   recordWrite?: RecordWrite,
 ): Promise<FrameResult> {
-  validateCommit(request)
   const committer = new Committer(call, request)
   let ended: Attempted
   try {
@@ -84,7 +83,7 @@ export async function commitFrame(
           placement: placementOf(call, ended.statements.flat()),
         }
       : { results }
-  const [result] = results ?? []
+  const result = results?.[0]
   if (result === undefined) throw storageError('crossGroup')
   if (result.kind === 'failed') throw result.error
   return { results: [result] }
@@ -99,6 +98,7 @@ class Committer {
   /** The commands of all members, in their order. */
   readonly #commands: readonly KeyCommand[]
   readonly #writes: boolean
+  readonly #hasChecks: boolean
   /** Whether the outcome belongs in a session. All nodes must agree on that, so it depends only on the request. */
   readonly #usesSession: boolean
   #tag: DedupTag | null
@@ -112,14 +112,10 @@ class Committer {
     this.#call = call
     this.request = request
     this.#kind = loneWriteOf(members) ? 'write' : members[0]?.kind === 'commit' ? 'ordered' : 'unordered'
-    this.#commands = members.flatMap(({ commands }, member) =>
-      commands.map(({ args, database = 0 }) => ({ args, database, member })),
-    )
-    this.#writes = members.some(
-      ({ rows, isAborted }) => !isAborted && rows.some(({ method }) => method !== 'Query'),
-    )
-    this.#usesSession =
-      this.#kind === 'ordered' || this.#commands.length > 0 || members.some(({ checks }) => checks.length > 0)
+    this.#commands = validCommandsOf(members)
+    this.#writes = members.some(writesRows)
+    this.#hasChecks = members.some(({ checks }) => checks.length > 0)
+    this.#usesSession = this.#kind === 'ordered' || this.#commands.length > 0 || this.#hasChecks
     this.#tag = tag
     if (tag !== null) this.#takeReceipt()
   }
@@ -130,9 +126,8 @@ class Committer {
    * or an earlier one finds its table sharded.
    */
   #takeReceipt(): void {
-    const hasChecks = this.request.members.some(({ checks }) => checks.length > 0)
     const commands = this.#commands
-    const isNeeded = !hasChecks && (commands.length === 0 ? this.#writes : commands.some(isJobCommand))
+    const isNeeded = !this.#hasChecks && (commands.length === 0 ? this.#writes : commands.some(isJobCommand))
     if (isNeeded) this.#receipt ??= changeReceipt(this.#call)
   }
 
@@ -141,13 +136,20 @@ class Committer {
   }
 
   /** Every attempt resolves the tables and checks the grants again. Returns null if another attempt must follow. */
-  async attempt(sending: Sending): Promise<Attempted | null> {
-    const [call, { members, decode }] = [this.#call, this.request]
-    const catalog = members.some(({ rows }) => rows.length > 0)
-      ? await call.catalog.read()
-      : call.catalog.known
+  attempt(sending: Sending): Promise<Attempted | null> {
+    const { catalog } = this.#call
+    const current = this.request.members.some(({ rows }) => rows.length > 0)
+      ? catalog.readNow()
+      : catalog.known
+    return current === null
+      ? catalog.read().then((read) => this.#route(read, sending))
+      : this.#route(current, sending)
+  }
+
+  #route(catalog: Tables, sending: Sending): Promise<Attempted | null> {
+    const { members, decode } = this.request
     const routed =
-      decode !== undefined && this.#isFirstAttempt ? routeByHeaders(call, catalog, members) : null
+      decode !== undefined && this.#isFirstAttempt ? routeByHeaders(this.#call, catalog, members) : null
     this.#isFirstAttempt = false
     if (routed !== null) return this.#run(routed, catalog.version, sending)
     if (decode !== undefined) {
@@ -159,11 +161,13 @@ class Committer {
   }
 
   async #planAndRun(catalog: Tables, sending: Sending): Promise<Attempted | null> {
-    const [call, { members }] = [this.#call, this.request]
+    const call = this.#call
+    const { members } = this.request
     const requests = members.flatMap(({ rows }) => rows)
     const resolved = await resolveStatements(call, catalog, requests, this.#receiptIn())
     if (resolved === null) return null
-    const [alone, { applied }] = [loneWriteOf(members), resolved]
+    const alone = loneWriteOf(members)
+    const { applied } = resolved
     // A single write may have reached only some shards of its former table, so it completes there.
     const all = alone && applied ? [statementOf(call, applied.table, alone)] : resolved.statements
     for (const { table, plan } of all) {
@@ -196,7 +200,9 @@ class Committer {
     catalogVersion: number,
     sending: Sending,
   ): Promise<EndedFrame | null> {
-    const [call, request, commands] = [this.#call, this.request, this.#commands]
+    const call = this.#call
+    const commands = this.#commands
+    const { request } = this
     const isEncoded = request.decode !== undefined
     this.#checkMembers(statements)
     const deferred = deferredCommands(request.members, statements, commands)
@@ -206,15 +212,12 @@ class Committer {
       statements.some((own) => own.some(mustRunAlone)) ||
       (this.#kind === 'ordered' && request.members.length > 1 && breaksCallOrder(commands, deferred)) ||
       (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, statements.flat())))
-    const members: FrameMember[] = []
-    for (const member of request.members) {
-      const own = statements[members.length] as PlannedStatement[]
-      members.push(
-        isEncoded || mustSplit
-          ? unplannedMember(attempts, member, own)
-          : await planMember(attempts, member, own),
-      )
-    }
+    const members =
+      isEncoded || mustSplit
+        ? request.members.map((one, at) =>
+            unplannedMember(attempts, one, statements[at] as PlannedStatement[]),
+          )
+        : await planMembers(attempts, request.members, statements)
     const jobs =
       deferred.length === 0 || mustSplit
         ? []
@@ -255,10 +258,10 @@ class Committer {
   /** Throws if a member spans tenants, and records what the members use. */
   #checkMembers(statements: readonly (readonly PlannedStatement[])[]): void {
     const { members } = this.request
-    for (const [at, member] of members.entries()) {
+    members.forEach((member, at) => {
       if (!this.#isObserved) observeCommit(this.#call, member, statements[at] as PlannedStatement[])
       requireOneTenant(member, statements[at] as PlannedStatement[])
-    }
+    })
     this.#isObserved = true
     if (this.#kind !== 'write')
       this.#call.tracked?.onCommit(statements.map((own, at) => (members[at]?.kind === 'write' ? [] : own)))
@@ -272,7 +275,7 @@ class Committer {
     catalogVersion: number,
   ): Frame {
     const { queues } = this.#call
-    const [first] = attempts.all
+    const first = attempts.all[0]
     // The gateway may have to send a forwarded frame again, even if its client never does.
     if (first !== undefined && this.#tag === null && queues.forwards(first.shard)) {
       this.#takeReceipt()
@@ -297,26 +300,27 @@ class Committer {
   }
 
   #keysOf(deferred: readonly Deferred[], jobs: FrameKeys['jobs']): FrameKeys {
-    const { members } = this.request
-    const relayed = new Set(deferred.map(({ position }) => position))
-    const checks = members.flatMap((one, member) => one.checks.map((check) => [member, check] as const))
-    const slots = new Set<number>(checks.map(([, { key }]) => slotOf(key)))
+    const relayed = deferred.length === 0 ? null : new Set(deferred.map(({ position }) => position))
+    const checks: FrameKeys['checks'][number][] = []
+    const slots = new Set<number>()
+    // The first slot holds the session, so the checks of all members come before any command.
+    this.request.members.forEach((one, member) => {
+      for (const check of one.checks) {
+        checks.push([member, check])
+        slots.add(slotOf(check.key))
+      }
+    })
     let position = 0
-    for (const { commands } of members)
+    for (const { commands } of this.request.members)
       for (const { info, args } of commands)
-        if (!relayed.has(position++)) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
-    return {
-      slots: [...slots],
-      checks,
-      commands: this.#commands.filter((_, at) => !relayed.has(at)),
-      jobs,
-      tag: this.#tag,
-    }
+        if (!relayed?.has(position++)) for (const slot of slotsOfCommand(info, args)) slots.add(slot)
+    const commands = relayed === null ? this.#commands : this.#commands.filter((_, at) => !relayed.has(at))
+    return { slots: [...slots], checks, commands, jobs, tag: this.#tag }
   }
 
   /** A frame without rows is an ordinary write of keys, and needs no queue. */
   async #sendKeys(frame: Frame): Promise<FrameReply> {
-    const [call, { position }] = [this.#call, this.request]
+    const { position } = this.request
     const outcomes = frame.members.map(() => ({ kind: 'done', effects: [] }) as const)
     const request = { ...keysOfCommand(frame, outcomes), shards: [], submit: position?.submit }
     // Do not send an empty commit: the group would interpret it as a fence.
@@ -324,7 +328,7 @@ class Committer {
       return { kind: 'repeated', receipts: [], replies: [] }
     requireWithinLimit(frame, request)
     await position?.reached
-    return replyOfAtomic(await sendAtomic(call.router, request))
+    return replyOfAtomic(await sendAtomic(this.#call.router, request))
   }
 
   /**
@@ -342,6 +346,10 @@ class Committer {
     const receipt = first && tag && (await recordReceipt(router, first.shard, tag, SPLIT_NOTE))
     return receipt ? { kind: 'repeated', receipts: [receipt], replies: [] } : { kind: 'split' }
   }
+}
+
+function writesRows({ rows, isAborted }: MemberRequest): boolean {
+  return !isAborted && rows.some(({ method }) => method !== 'Query')
 }
 
 function hasOutputs({ kind, rows }: MemberRequest): boolean {

@@ -10,14 +10,14 @@ import {
   TRANSACTION_COMMANDS_MAX,
   WATCHED_KEYS_MAX,
 } from '../../../state/keys/transactions/transaction-limits.ts'
-import type { Access } from '../../../state/tables/catalog/shard-rule.ts'
-import { crossShardError } from '../../../state/tables/catalog/shard-rule.ts'
+import { type Access, crossShardError } from '../../../state/tables/catalog/shard-rule.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { shardKeyOf } from '../../../state/tables/columns/sharding.ts'
 import type { EncodedMember } from '../../../state/tables/executor/encoded-member.ts'
 import type { Priority } from '../../../state/tables/executor/execute-round.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import type { Call } from '../call/call.ts'
+import type { KeyCommand } from '../frames/frame.ts'
 import type { AtomicRequest } from '../frames/send-atomic.ts'
 import type { PlannedStatement, RowRequest } from './resolve-statements.ts'
 
@@ -68,20 +68,21 @@ export function loneWriteOf(members: readonly MemberRequest[]): RowRequest | und
   return members.length === 1 && members[0]?.kind === 'write' ? members[0].rows[0] : undefined
 }
 
-export function validateCommit({ members }: CommitRequest): void {
-  const count = (of: 'checks' | 'commands'): number =>
-    members.reduce((sum, member) => sum + member[of].length, 0)
-  requireAtMost(count('checks'), WATCHED_KEYS_MAX, 'checks')
-  requireAtMost(count('commands'), TRANSACTION_COMMANDS_MAX, 'commands')
-  for (const { commands } of members)
-    for (const { info } of commands) {
-      const reason = reasonToExclude(info)
-      if (reason !== null)
-        throw new RequestError(
-          'parameterInvalid',
-          `'${info.name}' cannot be part of an atomic commit: ${reason}`,
-        )
+/** Checks the limits on keys, and returns the commands of all members in their order. */
+export function validCommandsOf(members: readonly MemberRequest[]): KeyCommand[] {
+  const all: KeyCommand[] = []
+  let checkCount = 0
+  for (let member = 0; member < members.length; member++) {
+    const { checks, commands } = members[member] as MemberRequest
+    checkCount += checks.length
+    for (const { info, args, database = 0 } of commands) {
+      requireAtomic(info)
+      all.push({ args, database, member })
     }
+  }
+  requireAtMost(checkCount, WATCHED_KEYS_MAX, 'checks')
+  requireAtMost(all.length, TRANSACTION_COMMANDS_MAX, 'commands')
+  return all
 }
 
 /** Throws `crossShard` if a commit or transaction uses a sharded table, and does not stay within one tenant. */
@@ -107,10 +108,14 @@ export function placementOf({ router }: Call, statements: readonly PlannedStatem
   }
 }
 
-function reasonToExclude(info: CommandInfo): string | null {
+function requireAtomic(info: CommandInfo): void {
   // The leader replaces a command that contains a script with the script's effects, which would lose the rows.
-  if (info.docs.group === 'scripting') return 'use plain commands and checks instead of a script'
-  return isAboutAllKeys(info) || isScan(info) ? 'it spans all groups; send it separately' : null
+  const isScript = info.docs.group === 'scripting'
+  if (!isScript && !isAboutAllKeys(info) && !isScan(info)) return
+  const reason = isScript
+    ? 'use plain commands and checks instead of a script'
+    : 'it spans all groups; send it separately'
+  throw new RequestError('parameterInvalid', `'${info.name}' cannot be part of an atomic commit: ${reason}`)
 }
 
 function requireAtMost(count: number, max: number, what: string): void {

@@ -25,19 +25,19 @@ export function deferredCommands(
   statements: readonly (readonly PlannedStatement[])[],
   all: readonly KeyCommand[],
 ): readonly Deferred[] {
-  if (all.length === 0) return []
-  let end = 0
-  return members.flatMap(({ commands: { length } }, member) => {
+  const deferred: Deferred[] = []
+  for (let member = 0, end = 0; end < all.length; member++) {
     const first = end
-    const commands = all.slice(first, (end += length))
-    if (length === 0 || !commands.every(isJobCommand)) return []
-    const [tenant] = (statements[member] ?? []).flatMap(
-      ({ table, shardValues }) => (isBucketed(table.id) && shardValues?.slice(0, 1)) || [],
+    end += (members[member] as MemberRequest).commands.length
+    const named = statements[member]?.find(
+      ({ table, shardValues }) => isBucketed(table.id) && shardValues?.length,
     )
-    if (tenant === undefined) return []
-    const bucket = FIRST_BUCKET_SLOT + bucketOf(tenant)
-    return commands.map((command, at) => ({ command, position: first + at, bucket }))
-  })
+    const commands = named === undefined ? [] : all.slice(first, end)
+    if (commands.length === 0 || !commands.every(isJobCommand)) continue
+    const bucket = FIRST_BUCKET_SLOT + bucketOf(named?.shardValues?.[0] as string)
+    commands.forEach((command, at) => deferred.push({ command, position: first + at, bucket }))
+  }
+  return deferred
 }
 
 /**

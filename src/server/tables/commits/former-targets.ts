@@ -41,7 +41,7 @@ export function formerTargets(
   target: OfTable,
 ): readonly { readonly collection: number }[] {
   const all = index?.formerlyNamed(databaseOf(call, target), target.name) ?? []
-  return all.filter(({ untilMs }) => call.clock.wallMs() < untilMs)
+  return all.length === 0 ? all : all.filter(({ untilMs }) => call.clock.wallMs() < untilMs)
 }
 
 export async function fenceTables(

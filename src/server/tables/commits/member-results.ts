@@ -155,13 +155,13 @@ function account(
 ): void {
   const { tracked } = call
   if (tracked !== undefined && reply.kind === 'applied') tracked.conflicts += reply.refusals
-  tracked?.onStale(results.flatMap(({ kind }, at) => (kind === 'stale' ? at : [])))
-  for (const [at, { kind }] of members.entries()) {
-    const [outcome, result, planned] = [
-      outcomes[at] as RecordedOutcome,
-      results[at] as MemberResult,
-      statements[at]?.[0],
-    ]
+  for (let at = 0; at < members.length; at++) {
+    const { kind } = members[at] as MemberRequest
+    const outcome = outcomes[at] as RecordedOutcome
+    const result = results[at] as MemberResult
+    const planned = statements[at]?.[0]
+    // A stale transaction is a conflict, although its call succeeds.
+    if (result.kind === 'stale') tracked?.commit?.staleMembers.push(at)
     const examined = 'examined' in outcome ? outcome.examined : undefined
     if (kind !== 'write') tracked?.onExamined(attempts, examined)
     else if (planned !== undefined && result.kind !== 'again') {

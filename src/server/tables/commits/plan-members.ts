@@ -34,13 +34,11 @@ export function routeByHeaders(
   members: readonly MemberRequest[],
 ): Routed | null {
   const attempts = new ShardAttempts()
-  const tables = new Map<string, Table | null>()
   const statements: PlannedStatement[][] = []
   for (const member of members) {
     const own: PlannedStatement[] = []
     for (const request of member.rows) {
-      let table = tables.get(request.name)
-      if (table === undefined) tables.set(request.name, (table = settledTable(call, catalog, request)))
+      const table = settledTable(call, catalog, request)
       if (table === null || !isAuthorized(call, request.method, request, catalog)) return null
       if (request.revealsRows === true && !isAuthorized(call, 'Query', request, catalog)) return null
       const route = routeOf(table, request, member)
@@ -92,20 +90,26 @@ export function unplannedMember(
   return { goal, statements: [], encoded: { kind, bytes, header, drafts, tenant } }
 }
 
-/** Keeps the statements in call order, and omits those that name no row. Adds the shards that the member uses to `attempts`. */
-export async function planMember(
+/** Keeps each member's statements in call order, and omits those that name no row. Adds the shards that they use to `attempts`. */
+export async function planMembers(
   attempts: ShardAttempts,
-  { kind, isAborted, priority }: MemberRequest,
-  all: readonly PlannedStatement[],
-): Promise<FrameMember> {
-  const routed = all.filter(({ shards }) => shards.length > 0)
-  const statements: ProgramStatement[] = []
-  for (const planned of routed) {
-    const operations = attempts.operationsOf(planned.call, planned.table, planned.plan)
-    statements.push(programStatementOf(planned, Array.isArray(operations) ? operations : await operations))
+  requests: readonly MemberRequest[],
+  planned: Routed['statements'],
+): Promise<FrameMember[]> {
+  const members: FrameMember[] = []
+  for (const { kind, isAborted, priority } of requests) {
+    const all = planned[members.length] as PlannedStatement[]
+    const routed = all.filter(({ shards }) => shards.length > 0)
+    const statements: ProgramStatement[] = []
+    for (const one of routed) {
+      const operations = attempts.operationsOf(one.call, one.table, one.plan)
+      statements.push(programStatementOf(one, Array.isArray(operations) ? operations : await operations))
+    }
+    let member: FrameMember = { goal: isAborted ? 'read' : 'write', statements }
+    if (priority !== undefined) member = { ...member, priority, isWatching: true }
+    else if (kind !== 'transaction' && routed.some((one, at) => one !== all[at]))
+      member = { ...member, positions: routed.map((one) => all.indexOf(one)) }
+    members.push(attempts.link(member))
   }
-  const member: FrameMember = { goal: isAborted ? 'read' : 'write', statements }
-  if (priority !== undefined) return attempts.link({ ...member, priority, isWatching: true })
-  const hasGaps = kind !== 'transaction' && routed.some((one, at) => one !== all[at])
-  return attempts.link(hasGaps ? { ...member, positions: routed.map((one) => all.indexOf(one)) } : member)
+  return members
 }

@@ -11,7 +11,7 @@ import type { ShardReader } from './shard-reader.ts'
 /** Each call has its own instance. */
 export class EarlySequences {
   #table = 0
-  #sequences: readonly Promise<number>[] = []
+  #sequences: readonly Promise<number>[] | undefined
 
   request(reader: Pick<ShardReader, 'nextSequence'>, { id }: Table, shards: readonly number[]): void {
     const sequences: Promise<number>[] = []
@@ -26,11 +26,11 @@ export class EarlySequences {
 
   /** Undefined: the read must request the sequence number itself. */
   of(table: number, shardNumber: number): Promise<number> | undefined {
-    return table === this.#table ? this.#sequences[shardNumber] : undefined
+    return table === this.#table ? this.#sequences?.[shardNumber] : undefined
   }
 
   discard(): void {
-    this.#sequences = []
+    this.#sequences = undefined
   }
 }
 

@@ -38,7 +38,8 @@ export async function readLeased(
   const { resultBytesMax: outerMax = Number.MAX_SAFE_INTEGER } = request
   const isForExecutor = request.kind === 'program' || request.kind === 'round' || request.kind === 'forwarded'
   let allowedBytes = Math.max(UNLEASED_BYTES_MAX, lease.offer(part) / cost)
-  let [usedBytes, vectorBytes] = [0, 0]
+  let usedBytes = 0
+  let vectorBytes = 0
   try {
     for (;;) {
       const resultBytesMax = Math.floor(Math.min(allowedBytes, outerMax))

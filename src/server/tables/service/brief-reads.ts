@@ -88,7 +88,7 @@ type Reader = Call['reader']
 export class BriefReader implements Reader {
   readonly #reader: Reader
   readonly #beforeReadIndex: () => unknown
-  readonly #sequences = new Map<ByteString, Promise<number>>()
+  #sequences: Map<ByteString, Promise<number>> | undefined
 
   constructor(reader: Reader, beforeReadIndex: () => unknown = () => {}) {
     this.#beforeReadIndex = beforeReadIndex
@@ -97,6 +97,7 @@ export class BriefReader implements Reader {
 
   nextSequence(shard: ByteString): Promise<number> {
     this.#beforeReadIndex()
+    this.#sequences ??= new Map()
     const sequence = this.#sequences.get(shard) ?? this.#reader.nextSequence(shard)
     this.#sequences.set(shard, sequence)
     return sequence
