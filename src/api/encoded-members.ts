@@ -40,9 +40,7 @@ export function encodeMember(member: Member): SentMember | null {
   spareEncoder = encoder
   if (length === null) return null
   const bytes = encoder.bytes.toString('latin1', 0, length)
-  // The activity report shows the filter of a single write, so the gateway must see it.
-  if (member[0] === 'change')
-    return ['change', bytes, Array.isArray(member[1][2]) ? headerOf([member[1]], false) : null]
+  if (member[0] === 'change') return ['change', bytes, headerOf([member[1]], false)]
   if (member[0] === 'commit') return ['commit', member[1], member[2], bytes, headerOf(member[3], false)]
   const { 1: checks, 2: commands, 3: statements, 4: options } = member
   const header =

@@ -98,9 +98,10 @@ scenario(
       tx.table(own).update([1], { n: 1 + (await tx.table(own).count()) * 2 }),
     )
     await db.transaction((tx) => tx.table(sharded).insert([{ id: 1, tenant: 'a', n: 4 }]))
+    assert.equal(await own.updateMany({ where: { n: 9 } }, { n: 0 }), 0)
     assert.deepEqual(
       plans.calls.map(({ result }) => result?.statements.length),
-      [1, 2, 2, 1],
+      [1, 2, 2, 1, 1],
     )
     assert.deepEqual([await values('own'), await values('inbox'), await values('sharded')], [[3], [], [4]])
   },

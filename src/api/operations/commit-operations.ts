@@ -58,7 +58,8 @@ export function commitOperations(context: OperationContext): CommitOperations {
     async rowCommits(sent, assumed) {
       checkMembers(sent)
       const caller = context.tables
-      const decode = (): RowRequest[][] => decodeRows(caller, sent)
+      let decoded: RowRequest[][] | undefined
+      const decode = (): RowRequest[][] => (decoded ??= decodeRows(caller, sent))
       const hasHeaders = sent.every(hasHeader)
       const rows = hasHeaders ? sent.map((member) => rowsOfHeader(caller, member)) : decode()
       const members: MemberRequest[] = []

@@ -9,12 +9,14 @@
 
 import assert from 'node:assert/strict'
 import { CLUSTER_VERSION_MIN } from '../../base/format-versions.ts'
+import { shapeOfOperation } from '../../server/tables/activity/tracked-call.ts'
 import { programStatementOf, type RowPlan } from '../../server/tables/statements/row-plan.ts'
 import type { PlannedShard } from '../../server/tables/store/shard-attempt.ts'
+import { shapeKeyOf } from '../../server/views/query-shape.ts'
 import { isLinked } from '../../state/tables/catalog/references.ts'
 import type { EncodedMember } from '../../state/tables/executor/encoded-member.ts'
 import type { Member } from '../../state/tables/executor/execute-round.ts'
-import type { Effect, ProgramStatement } from '../../state/tables/executor/program.ts'
+import type { Effect, ProgramStatement, RowOperation } from '../../state/tables/executor/program.ts'
 import { decodeByteString, encodeIfPlain } from '../../state/tables/values/value-codec.ts'
 import { entryOf } from '../encoded-members.ts'
 import { accessOf } from '../write-arguments.ts'
@@ -62,6 +64,9 @@ function planStatements(
     if (kind !== 'transaction') outputs.push((effects) => output?.(table, plan.summarize(effects)))
   }
   if (kind === 'transaction') return { goal, statements }
+  // The gateway has not seen the filter of a single write, so it gets the key of its shape for the activity report.
+  if (kind === 'write')
+    outputs.push(() => shapeKeyOf(shapeOfOperation(statements[0]?.operations[0] as RowOperation)))
   const encodeOutputs: Member['encodeOutputs'] = (effects) =>
     encodeIfPlain(outputs.map((output, at) => output(effects[at] as Effect[]))) ??
     assert.fail('the result of a write is plain data')

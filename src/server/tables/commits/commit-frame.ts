@@ -51,7 +51,13 @@ import {
 } from './commit-request.ts'
 import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from './deferred-commands.ts'
 import type { ReceiptIn } from './former-targets.ts'
-import { type EndedFrame, type FrameResult, type RecordWrite, resultsOf } from './member-results.ts'
+import {
+  type EndedFrame,
+  type FrameResult,
+  type RecordWrite,
+  resultsOf,
+  trackEncoded,
+} from './member-results.ts'
 import { observeCommit } from './observe-commit.ts'
 import { planAgain } from './plan-again.ts'
 import { planMembers, type Routed, routeByHeaders, unplannedMember } from './plan-members.ts'
@@ -257,14 +263,16 @@ class Committer {
 
   /** Throws if a member spans tenants, and records what the members use. */
   #checkMembers(statements: readonly (readonly PlannedStatement[])[]): void {
-    const { members } = this.request
+    const { members, decode } = this.request
+    const { tracked } = this.#call
     members.forEach((member, at) => {
       if (!this.#isObserved) observeCommit(this.#call, member, statements[at] as PlannedStatement[])
       requireOneTenant(member, statements[at] as PlannedStatement[])
     })
     this.#isObserved = true
     if (this.#kind !== 'write')
-      this.#call.tracked?.onCommit(statements.map((own, at) => (members[at]?.kind === 'write' ? [] : own)))
+      tracked?.onCommit(statements.map((own, at) => (members[at]?.kind === 'write' ? [] : own)))
+    else if (tracked && decode) trackEncoded(tracked, statements[0]?.[0] as PlannedStatement, decode, 0)
   }
 
   #frameOf(
@@ -300,7 +308,7 @@ class Committer {
   }
 
   #keysOf(deferred: readonly Deferred[], jobs: FrameKeys['jobs']): FrameKeys {
-    const relayed = deferred.length === 0 ? null : new Set(deferred.map(({ position }) => position))
+    const relayed = deferred.length > 0 ? new Set(deferred.map(({ position }) => position)) : null
     const checks: FrameKeys['checks'][number][] = []
     const slots = new Set<number>()
     // The first slot holds the session, so the checks of all members come before any command.

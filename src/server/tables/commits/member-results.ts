@@ -9,7 +9,7 @@ import type { Effect } from '../../../state/tables/executor/program.ts'
 import { Rejection } from '../../../state/tables/executor/rejection.ts'
 import { toBlock } from '../../../state/tables/values/row-block.ts'
 import { decodeByteString } from '../../../state/tables/values/value-codec.ts'
-import { TrackedCall } from '../activity/tracked-call.ts'
+import { shapeOfOperation, TrackedCall } from '../activity/tracked-call.ts'
 import type { Call } from '../call/call.ts'
 import type { Frame, FrameMember, FrameReply, KeyCommand, KeyResults } from '../frames/frame.ts'
 import { joinCompletions } from '../frames/join-completions.ts'
@@ -18,10 +18,13 @@ import { deliverJobs } from '../queue/commit-jobs.ts'
 import { keptCommands } from '../queue/round-command.ts'
 import type { ShardAttempt } from '../store/shard-attempt.ts'
 import type { CommitRequest, MemberRequest, Placement } from './commit-request.ts'
-import { type PlannedStatement, statementOf } from './resolve-statements.ts'
+import { type PlannedStatement, type RowRequest, statementOf } from './resolve-statements.ts'
 
 export type MemberResult =
-  /** `outputs` has an item for each statement. It is undefined if the statement has no output. */
+  /**
+   * `outputs` has an item for each statement. It is undefined if the statement has no output. An encoded single write has a
+   * second item, the key of its shape.
+   */
   | { readonly kind: 'committed'; readonly outputs: readonly unknown[]; readonly replies: readonly Reply[] }
   /** A result that the callback of the transaction has seen has changed. */
   | { readonly kind: 'stale' }
@@ -56,10 +59,11 @@ export function decodedEffect({ result, skipped, rows }: WriteEffect): Effect {
  */
 export async function resultsOf(
   call: Call,
-  { members }: CommitRequest,
+  request: CommitRequest,
   ended: EndedFrame,
   recordWrite: RecordWrite | undefined,
 ): Promise<MemberResult[] | null> {
+  const { members } = request
   const { reply } = ended
   if (reply.kind === 'split') return null
   if (reply.kind === 'keysFailed') return members.length === 1 ? [reply.failure] : null
@@ -87,7 +91,7 @@ export async function resultsOf(
       return { kind: 'failed', error: cause as Error }
     }
   })
-  account(call, members, ended, outcomes, results, recordWrite)
+  account(call, request, ended, outcomes, results, recordWrite)
   return results
 }
 
@@ -147,7 +151,7 @@ function refuseDropped(): never {
 /** The commits and transactions count as the frame's call, and so does a single write that is alone. Any other counts as a call of its own. */
 function account(
   call: Call,
-  members: readonly MemberRequest[],
+  { members, decode }: CommitRequest,
   { reply, frame, statements, attempts }: EndedFrame,
   outcomes: readonly RecordedOutcome[],
   results: readonly MemberResult[],
@@ -168,9 +172,31 @@ function account(
       const own = frame?.kind === 'write' ? tracked : undefined
       const write = own ?? new TrackedCall(0, planned.request.method, call, planned.table, call.startedMs)
       write.onWrite(planned.table, planned.shards)
-      write.onProgram([], frame?.members[at] as FrameMember)
+      if (decode === undefined) write.onProgram([], frame?.members[at] as FrameMember)
+      else if (own === undefined) trackEncoded(write, planned, decode, at)
+      if (decode !== undefined && result.kind === 'committed')
+        write.onAnswered(planned.table, { shapeKey: result.outputs[1] as string, count: 0, rowsExamined: 0 })
       write.onExamined(attempts, examined)
       if (own === undefined) recordWrite?.(write, result.kind === 'failed' ? result : undefined)
     }
   }
+}
+
+/** Lets the activity report find the shape of the encoded single write at position `member`. */
+export function trackEncoded(
+  write: TrackedCall,
+  { call, table, shards }: PlannedStatement,
+  decode: NonNullable<CommitRequest['decode']>,
+  member: number,
+): void {
+  const number = shards[0] as number
+  write.onForwarded(table, number, () => {
+    try {
+      const { plan } = statementOf(call, table, decode()[member]?.[0] as RowRequest)
+      return shapeOfOperation(plan.operationIn({ table, number, draft: 0 }))
+    } catch {
+      // The write itself reports the error.
+      return undefined
+    }
+  })
 }
