@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict'
 import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
-import { DEFAULT_PARTITION, type Table } from '../../../state/tables/catalog/tables.ts'
+import type { Table } from '../../../state/tables/catalog/tables.ts'
 import type { Rows } from '../../../state/tables/columns/column.ts'
 import { consecutiveRows } from '../../../state/tables/columns/gather-rows.ts'
 import { primaryKeyOf, type Schema } from '../../../state/tables/columns/schema.ts'
@@ -290,7 +290,9 @@ export function writtenPartition(table: Table, partitionName: string): number {
       'parameterInvalid',
       worded`the ${TABLE} has a partition key, so a partition name is not allowed`,
     )
-  return table.hasPartitionKey
-    ? 0
-    : partitionOf(table, partitionName === '' ? DEFAULT_PARTITION : partitionName).id
+  if (table.hasPartitionKey) return 0
+  // The default partition comes first. Reading it from the layout avoids the partition objects, on which V8 deoptimizes in a loop.
+  return partitionName === ''
+    ? (tableLayoutOf(table).partitions[0] as number)
+    : partitionOf(table, partitionName).id
 }
