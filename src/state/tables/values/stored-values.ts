@@ -29,7 +29,8 @@ export function objectsFromRows(given: Rows | RowBlock, { fields, dynamicKeys, t
     assert.fail(`rows have no column of field ${id}`)
   const rows: Row[] = []
   for (let row = 0; row < count; row++) rows.push({})
-  for (const field of fields) {
+  for (let at = 0; at < fields.length; at++) {
+    const field = fields[at] as NamedField
     if (field.isDynamic) continue
     const own = storedValues(field, valuesOf(field), time?.zone)
     for (let row = 0; row < count; row++) setMember(rows[row] as Row, field.name, own[row])
@@ -63,9 +64,7 @@ export function storedValues(
   if (Array.isArray(given)) {
     if (field.type === DataType.json) return given.map((cell) => parseStoredJson((cell ?? '') as string))
     if (field.type === DataType.timestamptz)
-      return given.map((cell) =>
-        cell === null ? null : formatTimestamp(BigInt(cell as number | bigint), zone),
-      )
+      return given.map((cell) => (cell === null ? null : formatTimestamp(cell as number | bigint, zone)))
   }
   const column = toColumn(field as Field, given)
   const read = readerOf(field, column, zone)

@@ -13,6 +13,8 @@ const PATTERN =
   /^(\d{4})-(\d\d)-(\d\d)(?:[T ](\d\d):(\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?)?\s*(?:(Z)|([+-])(\d\d):?(\d\d))?$/i
 
 const MICROSECONDS_PER_MS = 1_000n
+const MICROSECONDS_PER_DAY = 86_400e6
+const TWO_DIGITS = Array.from({ length: 60 }, (_, value) => String(value).padStart(2, '0'))
 const MIN_MICROSECONDS = -62_135_596_800_000_000n
 const MAX_MICROSECONDS = 253_402_300_799_999_999n
 
@@ -53,16 +55,30 @@ export function isTimestamp(microseconds: bigint): boolean {
 }
 
 /** RFC 3339 with the zone's offset, and as many digits of the second as needed. */
-export function formatTimestamp(microseconds: bigint, zone: string = UTC): string {
-  if (zone === UTC && microseconds % MICROSECONDS_PER_MS === 0n && isTimestamp(microseconds))
-    // oxlint-disable-next-line no-restricted-globals -- only as a calendar
-    return new Date(Number(microseconds / MICROSECONDS_PER_MS)).toISOString().replace(/\.?0*Z$/, 'Z')
-  const { wallClock, rest, offsetMinutes } = inZone(microseconds, zone)
+export function formatTimestamp(microseconds: bigint | number, zone: string = UTC): string {
+  if (zone === UTC && Number.isSafeInteger(Number(microseconds))) return formatUtc(Number(microseconds))
+  const { wallClock, rest, offsetMinutes } = inZone(BigInt(microseconds), zone)
   const fraction = String(rest).padStart(6, '0').replace(/0+$/, '')
   const ahead = Math.abs(offsetMinutes)
   const digits = [Math.floor(ahead / 60), ahead % 60].map((part) => String(part).padStart(2, '0')).join(':')
   const offset = ahead === 0 ? 'Z' : `${offsetMinutes < 0 ? '-' : '+'}${digits}`
   return `${wallClock}${fraction === '' ? '' : `.${fraction}`}${offset}`
+}
+
+/** Formatting a `Date` is slow, and consecutive values are often of the same day. */
+let lastDay = { start: 0, text: '1970-01-01T' }
+
+function formatUtc(microseconds: number): string {
+  const ofDay = ((microseconds % MICROSECONDS_PER_DAY) + MICROSECONDS_PER_DAY) % MICROSECONDS_PER_DAY
+  const start = microseconds - ofDay
+  // oxlint-disable-next-line no-restricted-globals -- only as a calendar
+  if (start !== lastDay.start) lastDay = { start, text: new Date(start / 1_000).toISOString().slice(0, 11) }
+  const seconds = Math.floor(ofDay / 1e6)
+  const time = `${TWO_DIGITS[Math.floor(seconds / 3_600)]}:${TWO_DIGITS[Math.floor(seconds / 60) % 60]}:${TWO_DIGITS[seconds % 60]}`
+  // The leading 1 keeps the leading zeros of the fraction.
+  let fraction = 1e6 + (ofDay - 1e6 * seconds)
+  while (fraction % 10 === 0) fraction /= 10
+  return `${lastDay.text}${time}${fraction === 1 ? '' : `.${String(fraction).slice(1)}`}Z`
 }
 
 export function timestampParts(
