@@ -21,26 +21,6 @@ export function finishWithin<Result>(task: Task<Result | null>, stepsMax: number
   return null
 }
 
-/** Calls `checkCancelled` before each further step. If it throws, so does the task. */
-export function* cancellable<Result>(task: Task<Result>, checkCancelled: () => void): Task<Result> {
-  try {
-    let step = task.next()
-    while (step.done !== true) {
-      try {
-        yield
-        checkCancelled()
-      } catch (error) {
-        step = task.throw(error)
-        continue
-      }
-      step = task.next()
-    }
-    return step.value
-  } finally {
-    task.return(undefined as Result)
-  }
-}
-
 /** Ends the task and returns null as soon as `isWanted` is false before a step. */
 export function* runWhile<Result>(task: Task<Result | null>, isWanted: () => boolean): Task<Result | null> {
   try {
