@@ -21,7 +21,7 @@ export function partsOf<Change extends Positions>(change: Change): PartsOf<Chang
 }
 
 /** Whether a commit returns a result for the change: the keys of an insert, or the count of an update. */
-export function hasCommitResult([method]: Positions): boolean {
+export function hasCommitResult({ 0: method }: Positions): boolean {
   return method === 'Insert' || method === 'Update'
 }
 

@@ -117,9 +117,9 @@ export function planPreview(
   if (error !== null) throw error
   const shards = shardsOfPlan(table, plan)
   const earlier = earlierOperations(call, { table, shardValues }, shards, writes)
-  for (const [at, own] of writes[3]?.entries() ?? []) {
-    const access = accesses[at + 1]
-    if (access !== undefined) earlier.push(...earlierOperations(call, access, shards, own))
+  for (let at = 1; at < accesses.length; at++) {
+    const own = writes[3]?.[at - 1]
+    if (own !== undefined) earlier.push(...earlierOperations(call, accesses[at] as Access, shards, own))
   }
   return {
     programOf: (operations) => ({
@@ -162,6 +162,7 @@ function earlierOperations(
   shards: ReturnType<typeof shardsOfPlan>,
   { 0: rows, 1: deleted }: OwnWrites | EarlierWrites,
 ): RowOperation[] {
+  if (rows.length + deleted.length === 0) return []
   const plans: EarlierPlan[] = []
   if (rows.length > 0) {
     if (!rows.every(isPlainObject)) throw invalidArgument('rows must be an array of objects')
@@ -169,18 +170,11 @@ function earlierOperations(
     plans.push(planOrReject(call, table, (_, version) => planWritten(version, kept)))
   }
   if (deleted.length > 0) plans.push(planDeleted(table, deleted, shardValues))
-  const operations: RowOperation[] = []
-  for (const one of plans)
-    for (const [
-      draft,
-      {
-        table: { id },
-        number,
-      },
-    ] of shards.entries())
-      if (id === table.id && one.shards.includes(number))
-        operations.push(one.operationIn({ table, number, draft }))
-  return operations
+  return plans.flatMap((plan) =>
+    shards.flatMap(({ table: { id }, number }, draft) =>
+      id === table.id && plan.shards.includes(number) ? plan.operationIn({ table, number, draft }) : [],
+    ),
+  )
 }
 
 function planWritten(table: Table, given: readonly Row[]): EarlierPlan {

@@ -63,6 +63,6 @@ export function resolveUpdates(
         )
       )
         refuseKeyChange(what, key)
-    return resolveAssignment(table, rowSource([values], required), update.increments ?? [])
+    return resolveAssignment(table, rowSource([values], required), update.increments)
   })
 }

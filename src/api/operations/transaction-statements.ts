@@ -32,7 +32,7 @@ export function statementRequest(caller: Namer, statement: Statement, drawn: Dra
   if (!isCount(use.firstKey ?? 0) || !isCount(drawn.seed ?? 0))
     throw invalidArgument('a generated key or a seed is a positive integer')
   if (statement?.[0] !== 'Query') return requestOf(caller, statement, use)
-  const [method, name] = statement
+  const { 0: method, 1: name } = statement
   const target = caller.targetOf(method, name)
   const drawSeed = ({ random }: PlanContext): number => (drawn.seed ??= random.u32())
   if (statement[2] === 'related') {
@@ -99,7 +99,7 @@ export function checkStatements(statements: Statements): void {
 
 /** If the transaction `isStarving`, each statement keeps the time of its preview. */
 export function requestsOf(caller: Namer, statements: Statements, isStarving = false): RowRequest[] {
-  return statements.map(([statement, observed]) => {
+  return statements.map(({ 0: statement, 1: observed }) => {
     const drawn: Drawn = (observed === 'staged' ? null : observed) ?? {}
     const expected = expectedOf(statement, observed)
     const request = statementRequest(caller, statement, drawn, {

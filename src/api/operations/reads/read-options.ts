@@ -78,34 +78,34 @@ export function byIds(schema: Schema, ids: readonly Id[]): Filter {
   return { filter: `${primaryKeyOf(schema).name} in {ids}`, values: { ids: ids.filter(isEncodable) } }
 }
 
-/** Selects rows by their stored primary keys. `keys` omits those that no row can have. */
-export function namedRows(schema: Schema, ids: readonly Id[]): Required<RowsNamed> {
+/** Converts stored primary keys to cells, and omits those that no row can have. */
+export function keysOfIds(schema: Schema, ids: readonly Id[]): readonly Key[] {
   checkIds(schema, ids)
-  const keys: Key[] = []
-  for (const given of ids) {
-    const id = withoutDate(given, 'an ID') as Id
-    // Adding 0 normalises -0.
-    if (Number.isSafeInteger(id)) keys.push((id as number) + 0)
-    else if (typeof id === 'string') {
-      if (id.isWellFormed()) keys.push(id)
-    } else if ((typeof id === 'bigint' || Number.isInteger(id)) && isInt64(BigInt(id)))
-      keys.push(narrow(BigInt(id)))
-  }
-  return { expression: `${primaryKeyOf(schema).name} in {ids}`, values: new Map().set('ids', keys), keys }
+  const keys = ids.map(keyOfId)
+  return (keys.includes(null) ? keys.filter((key) => key !== null) : keys) as Key[]
+}
+
+function keyOfId(given: Id): Key | null {
+  // Adding 0 normalises -0.
+  if (Number.isSafeInteger(given)) return (given as number) + 0
+  const id = withoutDate(given, 'an ID') as Id
+  if (typeof id === 'string') return id.isWellFormed() ? id : null
+  return (typeof id === 'bigint' || Number.isInteger(id)) && isInt64(BigInt(id)) ? narrow(BigInt(id)) : null
 }
 
 function checkIds(schema: Schema, ids: readonly Id[]): void {
   if (!Array.isArray(ids)) throw invalidArgument('ids must be an array')
   const { name, type } = primaryKeyOf(schema)
   const isText = type !== DataType.int64
-  const wrong = ids.findIndex((id: unknown) =>
-    isText ? typeof id !== 'string' && !isDate(id) : typeof id !== 'bigint' && !Number.isFinite(id),
-  )
+  const wrong = ids.findIndex(isText ? isNotText : isNotNumber)
   if (wrong >= 0)
     throw invalidArgument(
       `ids[${wrong}] must be ${isText ? 'a string' : 'an integer'}, like the primary key '${name}', not ${showValue(ids[wrong])}`,
     )
 }
+
+const isNotText = (id: unknown): boolean => typeof id !== 'string' && !isDate(id)
+const isNotNumber = (id: unknown): boolean => typeof id !== 'bigint' && !Number.isFinite(id)
 
 /** The rows that a write selects, by key or by filter. `what` names the method in errors. */
 export function selectionOf(what: string, schema: Schema, rows: readonly RowKey[] | MatchingData): RowsNamed {
@@ -114,7 +114,7 @@ export function selectionOf(what: string, schema: Schema, rows: readonly RowKey[
     refuseIllFormedIds(ids)
     // The request tag covers any other ID as it was given.
     return ids.every((id) => typeof id === 'string' || isInt64(id))
-      ? namedRows(schema, ids)
+      ? keysOfIds(schema, ids)
       : bindValues(byIds(schema, ids))
   }
   checkOptions(what, rows, FILTER_OPTIONS)
@@ -136,7 +136,7 @@ export function valuesOfRead(schema: Schema, operation: string, args: readonly u
   if (operation !== 'get')
     return isPlainObject(selection) ? valuesOfFilter(schema, filterOf(schema, selection)) : []
   const ids = storedIds(schema, selection as RowKey[])
-  return [...new Set(valuesOfKeys(schema, namedRows(schema, ids).keys))]
+  return [...new Set(valuesOfKeys(schema, keysOfIds(schema, ids)))]
 }
 
 /** Accepts a numeric string too, such as a parameter of a URL. Null if the option is absent. */

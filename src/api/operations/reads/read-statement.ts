@@ -13,7 +13,7 @@ export type ReadStatement = readonly [
 ]
 
 /** Checks the form of a transaction's read, and converts it for the planner. */
-export function readArgumentsOf([, , operation, args]: ReadStatement): ReadArguments {
+export function readArgumentsOf({ 2: operation, 3: args }: ReadStatement): ReadArguments {
   if (operation === 'related' || !READS.includes(operation) || !Array.isArray(args))
     throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
   const read: ReadArguments =

@@ -15,7 +15,7 @@ import { sliceRows } from '../../../state/tables/columns/gather-rows.ts'
 import { primaryKeyOf } from '../../../state/tables/columns/schema.ts'
 import { idFieldOf } from '../../../state/tables/columns/sharding.ts'
 import type { Compared } from '../../../state/tables/executor/row-selection.ts'
-import { idsOfFields } from '../../../state/tables/executor/table.ts'
+import { idsOfFields, tableLayoutOf, withKeyField } from '../../../state/tables/executor/table.ts'
 import { parseOrderBy } from '../../../state/tables/request/order-by.ts'
 import type { OutputFields } from '../../../state/tables/request/output-fields.ts'
 import { resolveQueryOutput } from '../../../state/tables/request/output-fields.ts'
@@ -43,8 +43,8 @@ import {
   countOption,
   FILTER_OPTIONS,
   filterOf,
+  keysOfIds,
   largeOffsetOf,
-  namedRows,
   numberOption,
   offsetOf,
   outputOf,
@@ -72,7 +72,12 @@ export const DEFAULT_PAGE_ROWS = 100
 const NEW_SEED: DrawSeed = ({ random }) => random.u32()
 const INVALID_ORDER = "orderBy must map fields to 'asc' or 'desc', for example { year: 'desc' }"
 
-type Projection = Pick<QueryRequest, 'output' | 'orderBy'>
+type Projection = Pick<QueryRequest, 'output' | 'orderBy'> & {
+  /** The IDs of the output's fields and of the primary key. */
+  readonly fields: readonly number[]
+  /** What a digest covers if the read has no offset. */
+  readonly compared: Compared | undefined
+}
 
 const projections = new PlanCache<Projection>()
 
@@ -91,23 +96,18 @@ export type ReadArguments = readonly [
 ]
 
 /** Rejects unknown options. It needs no table, so a caller can report them before it resolves the name. */
-export function checkReadOptions([operation, selection, options = {}]: readonly [
-  ...ReadArguments,
-  ...unknown[],
-]): void {
-  if (operation === 'aggregate') checkAggregateOptions(selection as AggregateQuery)
-  else if (
-    operation === 'query' &&
-    [true, 'unique'].includes((selection as IdentifyingQuery | null)?.by ?? false)
-  )
-    checkOptions('getBy()', selection as object, OPTIONS.getBy)
-  else
-    checkOptions(`${operation}()`, (operation === 'get' ? options : selection) as object, OPTIONS[operation])
+export function checkReadOptions(read: readonly [...ReadArguments, ...unknown[]]): void {
+  const { 0: operation, 1: selection, 2: options = {} } = read
+  const by = operation === 'query' && (selection as IdentifyingQuery | null)?.by
+  if (operation === 'get') checkOptions('get()', options as object, OPTIONS.get)
+  else if (operation === 'aggregate') checkAggregateOptions(selection as AggregateQuery)
+  else if (by === true || by === 'unique') checkOptions('getBy()', selection as object, OPTIONS.getBy)
+  else checkOptions(`${operation}()`, selection as object, OPTIONS[operation])
 }
 
 /** The arguments must have passed `checkReadOptions`. */
 export function rowReadOf(
-  [operation, selection, options, mayPack]: readonly [...ReadArguments, ...unknown[]],
+  { 0: operation, 1: selection, 2: options, 3: mayPack }: readonly [...ReadArguments, ...unknown[]],
   drawSeed: DrawSeed = NEW_SEED,
 ): RowRead {
   switch (operation) {
@@ -129,10 +129,9 @@ function lookupRead(
   options: Pick<QueryOptions, 'fields'> = {},
   mayPack?: MayPack,
 ): RowRead {
-  return readOf(options, mayPack, (_call, table, { output }) => {
-    const { schema } = table
-    return planLookup(table, namedRows(schema, storedIds(schema, ids)), output)
-  })
+  return readOf(options, mayPack, (_call, table, { fields }) =>
+    planLookup(table, keysOfIds(table.schema, storedIds(table.schema, ids)), fields),
+  )
 }
 
 function queryRead(options: Omit<OrderedQuery, 'after'>, mayPack: MayPack, drawSeed: DrawSeed): RowRead {
@@ -176,7 +175,7 @@ function pageRead(options: OrderedQuery, drawSeed: DrawSeed): RowRead {
         next: rows.count > limit ? cursorAt(table, orderBy, rows, limit - 1) : null,
       }
     },
-    compared: (table) => comparedOf(projectionOf(table, options).output ?? planned.output, 0),
+    compared: (table) => projectionOf(table, options).compared ?? comparedOf(planned.output),
   }
 }
 
@@ -214,28 +213,32 @@ function readOf(
       return rows === null ? [] : packBlock(table.schema, rows, output, mayPack)
     },
     compared(table) {
-      const { output } = projectionIn(table)
-      return output === null
-        ? undefined
-        : comparedOf(output, largeOffsetOf(options) > 0 ? 0 : offsetOf(options, null))
+      const { compared } = projectionIn(table)
+      if (compared === undefined || options.offset === undefined || largeOffsetOf(options) > 0)
+        return compared
+      return { ...compared, offset: offsetOf(options, null) }
     },
   }
 }
 
 export function projectionOf(table: Table, options: OrderedQuery): Projection {
-  const { schema, properties } = table
   const order = orderOf(options.orderBy)
   const key = options.fields === undefined ? `*${order}` : JSON.stringify(outputOf(options)) + order
-  const known = projections.get(table, key)
-  if (known) return known
-  const output = resolveQueryOutput(schema, outputOf(options), { zone: timeZoneOf(properties), parts: [] })
+  return projections.get(table, key) ?? projections.set(table, key, resolveProjection(table, options, order))
+}
+
+function resolveProjection(table: Table, options: OrderedQuery, order: string): Projection {
+  const { schema, properties } = table
+  const stored = resolveQueryOutput(schema, outputOf(options), { zone: timeZoneOf(properties), parts: [] })
+  const output = stored && visibleOutput(schema, stored)
   // A composite key starts with the ID, and every index ends with that key.
   const orderBy = parseOrderBy(schema, order, 'orderBy', true).map((one, at, { length }) =>
     at === length - 1 && one.field === idFieldOf(schema).id && !one.isFolded
       ? { ...one, field: primaryKeyOf(schema).id }
       : one,
   )
-  return projections.set(table, key, { output: output && visibleOutput(schema, output), orderBy })
+  const fields = withKeyField(tableLayoutOf(table), output?.fields ?? [])
+  return { output, orderBy, fields, compared: output === null ? undefined : comparedOf(output) }
 }
 
 export function planQuery(
@@ -275,6 +278,6 @@ function orderOf(orderBy: OrderBy | undefined): string {
   return text
 }
 
-export function comparedOf({ fields, dynamicKeys }: OutputFields, offset: number): Compared {
-  return { fields: idsOfFields(fields), dynamicKeys, offset }
+export function comparedOf({ fields, dynamicKeys }: OutputFields): Compared {
+  return { fields: idsOfFields(fields), dynamicKeys, offset: 0 }
 }

@@ -31,7 +31,7 @@ import type {
 import { checkAggregateOptions, prepareAggregate, requireDistinctSupport } from '../reads/aggregate.ts'
 import { identifyRow } from '../reads/identified-row.ts'
 import { decodeCursor, describeOrder, encodeCursor, parseCursor } from '../reads/query-cursor.ts'
-import { countOption, largeOffsetOf, namedRows, numberOption } from '../reads/read-options.ts'
+import { countOption, keysOfIds, largeOffsetOf, numberOption } from '../reads/read-options.ts'
 import { comparedOf, DEFAULT_PAGE_ROWS, projectionOf } from '../reads/row-reads.ts'
 import { storedIds } from '../row-keys.ts'
 import { malformed, type Outer, requireList, requireObject, StepPlanner } from './plan-steps.ts'
@@ -107,7 +107,7 @@ function planRows(planner: StepPlanner, table: Table, read: RelatedRead): Planne
   const { schema } = table
   const { method } = read
   const keys =
-    method === 'get' ? [...new Set(namedRows(schema, storedIds(schema, read.ids as [])).keys)] : undefined
+    method === 'get' ? [...new Set(keysOfIds(schema, storedIds(schema, read.ids as [])))] : undefined
   const [root, outer] = planner.root(identifyRow(table, read), keys && routeKeys(table, keys))
   const limit = method === 'page' ? (countOption('limit', read.limit, 1) ?? DEFAULT_PAGE_ROWS) : limitOf(read)
   if (keys !== undefined) planner.recordKind(root, 'get')
@@ -179,7 +179,7 @@ function planOutput(
           ]),
           found.counts,
         ]
-  return { output: { compared: comparedOf(fields, 0), order, limit, attachments, counts }, pack }
+  return { output: { compared: comparedOf(fields), order, limit, attachments, counts }, pack }
 }
 
 function planKey(planner: StepPlanner, start: Outer, given: RelatedOrder): SortKey {

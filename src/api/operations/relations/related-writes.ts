@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { storageError } from '../../../base/errors/errors.ts'
 import type { Route } from '../../../server/tables/shards/shard-routing.ts'
-import type { Planner, RowPlan } from '../../../server/tables/statements/row-plan.ts'
+import type { PlanContext, Planner, RowPlan } from '../../../server/tables/statements/row-plan.ts'
 import type { RowsNamed } from '../../../server/tables/statements/select-rows.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import type { Step } from '../../../state/tables/executor/relations/related-plan.ts'
@@ -15,12 +15,12 @@ import type { RelatedCondition, RelatedTests } from '../../related-arguments.ts'
 import { FILTER_OPTIONS } from '../reads/read-options.ts'
 import { malformed, StepPlanner } from './plan-steps.ts'
 
-/** `plannerOf` plans the same write for a plain filter. */
+/** `planPlain` plans the same write for a plain filter. */
 export function planRelatedWrite(
   what: string,
   selection: RelatedCondition,
   { tests }: RelatedTests,
-  plannerOf: (filter: RowsNamed) => Planner,
+  planPlain: (call: PlanContext, table: Table, filter: RowsNamed) => RowPlan,
 ): Planner {
   checkOptions(what, selection as object, FILTER_OPTIONS)
   if (!Array.isArray(tests) || tests.length === 0) malformed()
@@ -38,10 +38,10 @@ export function planRelatedWrite(
   return (call, table, related = []) => {
     const [planner, { filter }] = planSteps([table, ...related])
     // The plain plan validates the write, and chooses its shards.
-    const plan = plannerOf({
+    const plan = planPlain(call, table, {
       expression: filter.expression || 'true',
       values: new Map(filter.values) as never,
-    })(call, table)
+    })
     const operationIn: RowPlan['operationIn'] = (attempt) => {
       const [own, root] = planSteps([attempt.table, ...related], {
         shards: [attempt.number],

@@ -13,7 +13,14 @@ import { requireLoaded } from '../reads/read-rows.ts'
 import { blockOfKeys, routeRows, rowsInShard } from '../shards/shard-routing.ts'
 import type { PlannedShard } from '../store/shard-attempt.ts'
 import { mergeEffects, type Planner, type RowPlan } from './row-plan.ts'
-import { type RowsNamed, rowFilterOf, type Selected, selectionIn, selectRows } from './select-rows.ts'
+import {
+  filterOfSelected,
+  type RowsNamed,
+  rowFilterOf,
+  type Selected,
+  selectionIn,
+  selectRows,
+} from './select-rows.ts'
 
 export type DeleteOptions = {
   readonly partitionName?: string
@@ -36,11 +43,11 @@ export function deleteRows(
 ): Planner {
   return (_call, table) => {
     const selected = selectRows('a delete', table, given, limit)
-    const { filter, named, route } = selected
-    const content = (): RequestContent => ({
-      parameters: ['Delete', partitionName, filter.expression, [...filter.values]],
-      rows: null,
-    })
+    const { named, route } = selected
+    const content = (): RequestContent => {
+      const { expression, values } = filterOfSelected(table, selected)
+      return { parameters: ['Delete', partitionName, expression, [...values]], rows: null }
+    }
     // A view would also count the rows that a cascade deletes from the same table.
     const isCountable = counts === undefined || (counts === 'afterwards' && referrersOf(table).length === 0)
     if (
@@ -76,10 +83,12 @@ export function deleteRows(
  * looked up first. As in Milvus, their partition need not be loaded: the lookup reads the view, which holds every
  * partition, or else the shard's records.
  */
-function inPartition({ table }: PlannedShard, { filter, named }: Selected, name: string): RowFilter {
-  if (named === null) requireLoaded(table)
-  if (named === null) return rowFilterOf(table, filter, [name])
-  return { ...rowFilterOf(table, filter), partitions: [partitionOf(table, name).id] }
+function inPartition({ table }: PlannedShard, selected: Selected, name: string): RowFilter {
+  const filter = filterOfSelected(table, selected)
+  if (selected.named !== null)
+    return { ...rowFilterOf(table, filter), partitions: [partitionOf(table, name).id] }
+  requireLoaded(table)
+  return rowFilterOf(table, filter, [name])
 }
 
 function deleteKeys(table: Table, keys: RowBlock, countsRows: boolean): RowPlan {

@@ -8,7 +8,6 @@
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { consecutiveRows } from '../../../state/tables/columns/gather-rows.ts'
 import { tableLayoutOf, withKeyField } from '../../../state/tables/executor/table.ts'
-import type { OutputFields } from '../../../state/tables/request/output-fields.ts'
 import type { Filter, QueryRequest } from '../../../state/tables/request/read-plans.ts'
 import { gatherBlock } from '../../../state/tables/values/row-block.ts'
 import type { Aggregation } from '../../../state/tables/view/group-table.ts'
@@ -17,10 +16,9 @@ import { routeValues, valuesOfFilter } from '../shards/shard-routing.ts'
 import { mergeEffects, type RowPlan } from './row-plan.ts'
 import { type RowsNamed, resolveSelection, rowFilterOf, selectionIn } from './select-rows.ts'
 
-/** Plans a read by primary key. If `output` is null, it reads only the keys, for a count. */
-export function planLookup(table: Table, ids: RowsNamed, output: OutputFields | null): RowPlan {
-  const selected = resolveSelection(table, ids)
-  const fields = withKeyField(tableLayoutOf(table), output?.fields ?? [])
+/** Plans a read by primary key. `fields` must include that key. */
+export function planLookup(table: Table, keys: RowsNamed, fields: readonly number[]): RowPlan {
+  const selected = resolveSelection(table, keys)
   return {
     shards: selected.route.shards,
     shardValues: selected.route.shardValues,

@@ -140,10 +140,11 @@ export function programStatementOf(
 /** The distinct shards of a statement: its own, and then those that its relations read. */
 export function shardsOfPlan(
   table: Table,
-  { shards, related = [] }: Pick<RowPlan, 'shards' | 'related'>,
+  { shards, related }: Pick<RowPlan, 'shards' | 'related'>,
 ): { readonly table: Table; readonly number: number }[] {
   const all = shards.map((number) => ({ table, number }))
-  for (const access of shards.length === 0 ? [] : related)
+  if (related === undefined || shards.length === 0) return all
+  for (const access of related)
     for (const number of access.shards)
       if (!all.some((one) => one.table.id === access.table.id && one.number === number))
         all.push({ table: access.table, number })
@@ -157,7 +158,7 @@ export function mergeEffects(
   limit: number = Number.MAX_SAFE_INTEGER,
   orderBy?: readonly OrderKey[],
 ): StatementResult {
-  const [first] = effects
+  const first = effects[0]
   if (effects.length < 2) return { count: first?.result ?? 0, rows: first?.rows ?? null }
   const parts = effects.flatMap(({ rows }) => (rows === undefined ? [] : toRows(schema, rows)))
   return {

@@ -5,7 +5,7 @@
  */
 
 import type { Table } from '../../../state/tables/catalog/tables.ts'
-import type { ScalarValue } from '../../../state/tables/columns/schema.ts'
+import { primaryKeyOf, type ScalarValue } from '../../../state/tables/columns/schema.ts'
 import { shardKeyOf } from '../../../state/tables/columns/sharding.ts'
 import type { RowSelection } from '../../../state/tables/executor/program.ts'
 import type { RowFilter } from '../../../state/tables/executor/row-selection.ts'
@@ -28,30 +28,35 @@ import {
 } from '../shards/shard-routing.ts'
 import type { PlannedShard } from '../store/shard-attempt.ts'
 
-/** `keys` is set if the caller knows that the filter lists exactly these primary keys, which saves parsing it. */
-export type RowsNamed = Filter & { readonly keys?: readonly Key[] }
+/** A filter, or the primary keys themselves, which saves building and parsing a filter that lists them. */
+export type RowsNamed = Filter | readonly Key[]
 
 export type Selected = {
-  readonly filter: Filter
-  /** The primary keys that the filter lists, or null if it is no such list. `keys` has them sorted and without duplicates. */
+  readonly given: RowsNamed
+  /** The primary keys that `given` lists, or null if it is no such list. `keys` has them sorted and without duplicates. */
   readonly named: readonly Key[] | null
   readonly keys: readonly Key[]
   readonly route: RowRoute
 }
 
 export function resolveSelection(table: Table, given: RowsNamed): Selected {
+  if (!('expression' in given)) return selectKeys(table, given, given)
   const { schema, properties } = table
   const filter = withTimeZone(given, timeZoneOf(properties))
-  const named =
-    given.keys ??
-    parsed(() => keysNamedBy(filter.expression, schema, filter.values as FilterTemplates))?.map(toKey) ??
-    null
-  const keys = ascendingKeys(named ?? [])
-  const route =
-    named === null
-      ? { byShard: [], ...routeValues(table, valuesOfFilter(schema, filter)) }
-      : routeKeys(table, keys)
-  return { filter, named, keys, route }
+  const named = parsed(() => keysNamedBy(filter.expression, schema, filter.values as FilterTemplates))
+  if (named !== null) return selectKeys(table, filter, named.map(toKey))
+  const { shards, shardValues } = routeValues(table, valuesOfFilter(schema, filter))
+  return { given: filter, named, keys: [], route: { shards, shardValues, byShard: [] } }
+}
+
+function selectKeys(table: Table, given: RowsNamed, named: readonly Key[]): Selected {
+  const keys = ascendingKeys(named)
+  return { given, named, keys, route: routeKeys(table, keys) }
+}
+
+export function filterOfSelected({ schema }: Table, { given }: Selected): Filter {
+  if ('expression' in given) return given
+  return { expression: `${primaryKeyOf(schema).name} in {ids}`, values: new Map().set('ids', given) }
 }
 
 function toKey(value: ScalarValue): Key {
@@ -65,7 +70,7 @@ export function selectRows(
   given: RowsNamed,
   limit: number | undefined,
 ): Selected {
-  if (given.expression === '')
+  if ('expression' in given && given.expression === '')
     throw new RequestError('parameterMissing', `${write} requires a filter expression`)
   const selected = resolveSelection(table, given)
   if (limit !== undefined && (selected.route.shardValues?.length ?? table.shardCount) > 1)
@@ -77,19 +82,16 @@ export function selectRows(
  * Returns the selected keys of one shard, or else the filter. A table with released or dropped partitions always gets the
  * filter, because a lookup by key would find their rows too.
  */
-export function selectionIn(
-  { table, number }: PlannedShard,
-  { filter, named, keys, route }: Selected,
-): RowSelection {
+export function selectionIn({ table, number }: PlannedShard, selected: Selected): RowSelection {
   requireLoaded(table)
-  return named !== null && partitionIdsOf(table, []) === null
-    ? keysInShard(route, keys, number)
-    : rowFilterOf(table, filter)
+  return selected.named !== null && partitionIdsOf(table, []) === null
+    ? keysInShard(selected.route, selected.keys, number)
+    : rowFilterOf(table, filterOfSelected(table, selected))
 }
 
 export function rowFilterOf(table: Table, filter: Filter, partitionNames: readonly string[] = []): RowFilter {
   const { expression, values, partitions } = choiceOf(table, filter, partitionNames)
-  return { expression, values: [...values], partitions }
+  return { expression, values: filter.values.size === 0 ? [] : [...values], partitions }
 }
 
 function refuseLimit(write: string, { name, schema, shardCount }: Table): never {

@@ -13,7 +13,7 @@ import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { timeZoneOf } from '../../../state/tables/request/property-values.ts'
 import { cellAt } from '../../../state/tables/values/cells.ts'
 import { toBlock } from '../../../state/tables/values/row-block.ts'
-import { mergeEffects, type Planner } from './row-plan.ts'
+import { mergeEffects, type RowPlan } from './row-plan.ts'
 import { type RowsNamed, selectionIn, selectRows } from './select-rows.ts'
 import { type RowSource, writtenPartition } from './write-rows.ts'
 
@@ -25,11 +25,11 @@ export type UpdateOptions = {
   readonly returned?: readonly number[] | undefined
 }
 
-/** Validates new values and increments. */
+/** Validates new values and increments. `source` yields one row with the new values, without a primary key. */
 export function resolveAssignment(
   table: Table,
   source: RowSource,
-  amounts: NonNullable<UpdateOptions['increments']>,
+  amounts: UpdateOptions['increments'] = [],
 ): Assignment {
   const { schema, properties } = table
   const { bySlot } = tableLayoutOf(table)
@@ -41,41 +41,37 @@ export function resolveAssignment(
     }),
   )
   const changes = row.values.map((values, slot) => values && cellAt(bySlot[slot] as Field, values, 0))
-  const increments = amounts.map(([name, by]) => resolveIncrement(schema, name, by))
+  const increments = amounts.map(({ 0: name, 1: by }) => resolveIncrement(schema, name, by))
   return { changes, increments }
 }
 
-/** `source` yields one row with the new values, without a primary key. */
-export function updateRows(
+export function planUpdate(
+  table: Table,
   given: RowsNamed,
-  source: RowSource,
-  { increments: amounts = [], returned, limit }: UpdateOptions = {},
-): Planner {
-  return (_call, table) => {
-    const assignment = resolveAssignment(table, source, amounts)
-    const selected = selectRows('an update', table, given, limit)
-    const { route } = selected
-    return {
-      shards: route.shards,
-      shardValues: route.shardValues,
-      operationIn(attempt) {
-        const { draft, table: current } = attempt
-        const selection = selectionIn(attempt, selected)
-        const partition = writtenPartition(current, '')
-        const keepsPartitions = !current.hasPartitionKey && current.partitions.length > 1
-        return {
-          kind: 'update',
-          draft,
-          selection,
-          limit,
-          changes: assignment.changes,
-          increments: assignment.increments,
-          partition,
-          keepsPartitions,
-          returned,
-        }
-      },
-      summarize: (effects) => mergeEffects(table, effects),
-    }
+  { changes, increments }: Assignment,
+  { returned, limit }: UpdateOptions,
+): RowPlan {
+  const selected = selectRows('an update', table, given, limit)
+  return {
+    shards: selected.route.shards,
+    shardValues: selected.route.shardValues,
+    operationIn(attempt) {
+      const { draft, table: current } = attempt
+      const selection = selectionIn(attempt, selected)
+      const partition = writtenPartition(current, '')
+      const keepsPartitions = !current.hasPartitionKey && current.partitions.length > 1
+      return {
+        kind: 'update',
+        draft,
+        selection,
+        limit,
+        changes,
+        increments,
+        partition,
+        keepsPartitions,
+        returned,
+      }
+    },
+    summarize: (effects) => mergeEffects(table, effects),
   }
 }

@@ -140,8 +140,7 @@ export function vectorBytes({ type, dimension }: Pick<Field, 'type' | 'dimension
 }
 
 export function primaryKeyOf({ fields }: Schema): Field {
-  for (const field of fields) if (field.isPrimaryKey) return field
-  return assert.fail('the collection has no primary key')
+  return fields.find(({ isPrimaryKey }) => isPrimaryKey) ?? assert.fail('the collection has no primary key')
 }
 
 export function dynamicFieldOf({ fields }: Schema): Field | null {
@@ -164,7 +163,10 @@ export function fieldOfColumn({ fields }: Schema, column: string): Field | null 
 
 /** Also resolves a former name. */
 export function fieldNamed({ fields }: Schema, name: string): Field | null {
-  for (const field of fields) if (field.name === name || field.formerNames?.includes(name)) return field
+  for (let at = 0; at < fields.length; at++) {
+    const field = fields[at] as Field
+    if (field.name === name || field.formerNames?.includes(name)) return field
+  }
   return null
 }
 

@@ -14,7 +14,7 @@ export function isEnabled(properties: Properties, name: string): boolean {
 }
 
 export function timeZoneOf({ timezone = '' }: Properties): string {
-  return DISABLED_VALUES.has(timezone.toLowerCase()) ? UTC : checkTimeZone(timezone)
+  return timezone === '' || DISABLED_VALUES.has(timezone.toLowerCase()) ? UTC : checkTimeZone(timezone)
 }
 
 /** Whether the properties name a `ttl_field`. Throws unless it is a Timestamptz field. */
