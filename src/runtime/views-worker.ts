@@ -332,7 +332,8 @@ function askBatch(messages: readonly ToViewsThread[], first: number): number {
   // The setting also applies to the later steps of suspended reads.
   scanThreads.isActive = THREADS > 1 && queryCount + scheduler.suspendedCount > 1 && !isHostOverloaded()
   const prepared = scanThreads.isActive && queryCount > 1 ? host.prepare(reads, THREADS, onLookupError) : []
-  for (const [at, read] of reads.entries()) {
+  for (let at = 0; at < reads.length; at++) {
+    const read = reads[at] as Read
     // A search with many vectors can run for minutes, and the gateway bounds the number of its hits.
     const isExempt = read.request.kind === 'search' && read.request.queryCount > BATCH_QUERIES
     const question = messages[first + at] as Question

@@ -40,6 +40,7 @@ const TABLE: TableLayout = {
   vectorFields: [],
   dynamicField: null,
   expiryField: EXPIRY,
+  partitionKey: null,
   unique: [],
   partitions: [1],
   hasDroppedPartitions: false,

@@ -34,6 +34,7 @@ const TABLE: TableLayout = {
   vectorFields: [],
   dynamicField: null,
   expiryField: null,
+  partitionKey: null,
   unique: [],
   partitions: [1],
   hasDroppedPartitions: false,

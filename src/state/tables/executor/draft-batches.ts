@@ -22,29 +22,22 @@ type Run = { readonly partition: number; readonly rows: RowBlock }
 
 export function* batchesOfDraft(draft: Draft): Task<RecordBatch[]> {
   const deleted = draft.takeDeleted()
-  const batches = yield* batchesOfVersions(draft)
-  if (deleted === null) return batches
-  yield* draft.store.admit(rowsBytes(deleted))
-  return batches.concat(deletionsOf(deleted))
-}
-
-function* batchesOfVersions({ table, store, own, writeCount }: Draft): Task<RecordBatch[]> {
-  if (own.versions.length === 0) return []
+  const { table, store, own, writeCount } = draft
+  const { versions } = own
   // Write only the last version of each key, so that the order of the runs does not matter. The rows of a single
   // operation can skip that step, because equal keys stay in order, unless a partition key sends them to different
   // runs.
-  const keepsOrder =
-    writeCount === 1 &&
-    (own.versions[0]?.partition === TOMBSTONE ||
-      !table.schema.fields.some(({ isPartitionKey }) => isPartitionKey))
-  const isLarge = own.versions.length > STEP_ROWS
+  const keepsOrder = writeCount === 1 && (versions[0]?.partition === TOMBSTONE || table.partitionKey === null)
+  const isLarge = versions.length > STEP_ROWS
   if (isLarge) yield
-  const runs = runsOf(table, keepsOrder ? own.versions : [...own.latest.values()])
-  let bytes = 0
+  const runs = runsOf(table, keepsOrder ? versions : [...own.latest.values()])
+  let bytes = deleted === null ? 0 : rowsBytes(deleted)
   for (const { rows } of runs) bytes += blockBytes(rows)
-  yield* store.admit(bytes)
+  if (bytes > 0) yield* store.admit(bytes)
   if (isLarge) yield
-  return runs.flatMap((run) => batchesOfRun(table, run, bytes))
+  const batches: RecordBatch[] = []
+  for (const run of runs) batches.push(...batchesOfRun(table, run, bytes))
+  return deleted === null ? batches : batches.concat(deletionsOf(deleted))
 }
 
 /** The rows and tombstones that the draft would store. */
@@ -57,14 +50,16 @@ export function writtenRows({ table, own }: Draft): Rows[] {
  * there are as few as possible.
  */
 function runsOf(table: TableLayout, all: readonly RowVersion[]): Run[] {
+  const { vectorFields, storedFields } = table
   const groups = new Map<string | number, RowVersion[]>()
   let group: RowVersion[] = []
   let last: RowVersion | undefined
-  for (const row of all) {
+  for (let at = 0; at < all.length; at++) {
+    const row = all[at] as RowVersion
     if (row.block !== last?.block || row.changes !== last.changes || row.partition !== last.partition) {
       // A null vector takes as much space as a real one, so rows that omit a vector stay apart.
-      let shape: string | number = row.partition
-      for (const id of table.vectorFields) shape = `${shape} ${row.has(id)}`
+      const { partition } = row
+      const shape = vectorFields.length === 0 ? partition : `${partition} ${vectorsIn(row, vectorFields)}`
       group = groups.get(shape) ?? []
       groups.set(shape, group)
     }
@@ -74,13 +69,19 @@ function runsOf(table: TableLayout, all: readonly RowVersion[]): Run[] {
   const runs: Run[] = []
   for (const rows of groups.values()) {
     const { partition } = rows[0] as RowVersion
-    const fields =
-      partition === TOMBSTONE
-        ? [table.key.id]
-        : table.storedFields.filter((id) => rows.some((row) => row.has(id)))
+    const fields = partition === TOMBSTONE ? [table.key.id] : storedFields.filter((id) => isInAny(rows, id))
     for (const part of splitBulk(rows)) runs.push({ partition, rows: blockOfVersions(table, part, fields) })
   }
   return runs
+}
+
+function vectorsIn(row: RowVersion, vectorFields: readonly number[]): string {
+  return vectorFields.filter((id) => row.has(id)).join()
+}
+
+function isInAny(rows: readonly RowVersion[], field: number): boolean {
+  for (let at = 0; at < rows.length; at++) if (rows[at]?.has(field)) return true
+  return false
 }
 
 /**
@@ -99,7 +100,7 @@ function splitBulk(rows: readonly RowVersion[]): readonly (readonly RowVersion[]
 }
 
 function batchesOfRun(
-  { schema, partitions }: TableLayout,
+  { schema, partitions, partitionKey }: TableLayout,
   { partition, rows: block }: Run,
   totalBytes: number,
 ): readonly RecordBatch[] {
@@ -107,9 +108,8 @@ function batchesOfRun(
   if (partition === TOMBSTONE) return deletionsOf(all)
   checkRowSizes(schema, all, totalBytes)
   const rows = storedRows(schema, all)
-  const key = schema.fields.find(({ isPartitionKey }) => isPartitionKey)
-  if (key === undefined) return batchesOf(rows, partition)
-  const values = all.columns.get(key.id) ?? assert.fail('the rows lack their partition key')
+  if (partitionKey === null) return batchesOf(rows, partition)
+  const values = all.columns.get(partitionKey.id) ?? assert.fail('the rows lack their partition key')
   return spreadRows(values, partitions.length).flatMap((own, at) =>
     own.length === 0 ? [] : batchesOf(gatherRows(rows, own), partitions[at] as number),
   )

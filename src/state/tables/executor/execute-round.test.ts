@@ -67,6 +67,7 @@ function tableOf(id: number, fields: readonly Field[]): TableLayout {
     vectorFields: idsOfFields(fields.filter(({ type }) => isDenseVector(type))),
     dynamicField: null,
     expiryField: null,
+    partitionKey: null,
     unique: [],
     partitions: PARTITIONS,
     hasDroppedPartitions: false,

@@ -33,6 +33,7 @@ const table: TableLayout = {
   vectorFields: [],
   dynamicField: null,
   expiryField: null,
+  partitionKey: null,
   unique: [{ fields: [EMAIL.id] }],
   partitions: [1],
   hasDroppedPartitions: false,

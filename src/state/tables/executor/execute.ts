@@ -28,7 +28,6 @@ import { asRejection, KeyTaken, MemberRejection, Rejection } from './rejection.t
 import { relationsOf } from './relations/related-plan.ts'
 import { draftsUsedBy, runRelated, selectRelated } from './relations/run-related.ts'
 import { queryAfterSkip, skipsRows } from './skip-rows.ts'
-import type { TableLayout } from './table.ts'
 import { requireUnique } from './unique-rows.ts'
 
 /** The executor yields after this many statements. */
@@ -41,13 +40,15 @@ const PLAIN_READS: ReadonlySet<RowOperation['kind']> = new Set([
   'aggregate',
 ] as const)
 
-/** Whether a statement has its `expected` result. */
+/** Whether a statement of a transaction has the result that its callback has seen. */
 function hasExpectedResult(
-  { expected, compared }: ProgramStatement,
-  outcome: StatementOutcome,
-  table: TableLayout,
+  { operations, expected, compared }: ProgramStatement,
+  outcome: StatementOutcome | KeyTaken,
+  drafts: readonly Draft[],
 ): boolean {
-  if (expected === null) return true
+  const first = operations[0] ?? assert.fail('a statement without operations has no result to compare')
+  if (expected === null || outcome instanceof KeyTaken) return expected === null
+  const { table } = draftOf(drafts, first)
   if (typeof expected === 'string') return isDigestOf(expected, table, compared, outcome)
   return !(outcome instanceof Rejection) && outcome.reduce((sum, { result }) => sum + result, 0) === expected
 }
@@ -94,9 +95,22 @@ export function* runOnDrafts(
     for (let at = 0; at < statements.length; at++) {
       if (at % STEP_STATEMENTS === STEP_STATEMENTS - 1) yield
       const statement = statements[at] as ProgramStatement
-      if (statement.expected === undefined) effects.push(yield* runStatement(statement, drafts, keeper))
-      else if (isUnchangedRead(statement, drafts)) continue
-      else if (!(yield* repeatStatement(statement, drafts, keeper))) isStale = true
+      const { operations, expected } = statement
+      if (expected === undefined)
+        effects.push(operations.length === 0 ? [] : yield* runStatement(statement, drafts, keeper))
+      else if (!isUnchangedRead(statement, drafts)) {
+        const savepoint = operations.length > 1 ? savepointOf(drafts) : []
+        let outcome: StatementOutcome | KeyTaken
+        try {
+          outcome = yield* runStatement(statement, drafts, keeper)
+        } catch (error) {
+          if (error instanceof MemberRejection) throw error
+          // The callback may have caught the error, and then the statement must have no effect in any shard.
+          rollBack(drafts, savepoint)
+          outcome = error instanceof KeyTaken ? error : asRejection(error)
+        }
+        if (!hasExpectedResult(statement, outcome, drafts)) isStale = true
+      }
       // A watching transaction runs to its end, so that it can hold all of its rows for its next attempt.
       if (isStale && !isWatching) break
     }
@@ -123,15 +137,17 @@ export function* runStatement(
     const query = queryAfterSkip(operations, drafts)
     return yield* previewedMs === undefined ? query : asPreviewed(query, operations, drafts, previewedMs)
   }
-  const effects: Effect[] = []
+  const effects = new Array<Effect>(operations.length)
   const hasTests = operations[0]?.kind !== 'related' && operations.some(relationsOf)
-  for (const operation of hasTests ? yield* withSelectedKeys(operations, drafts) : operations) {
+  const selected = hasTests ? yield* withSelectedKeys(operations, drafts) : operations
+  for (let at = 0; at < selected.length; at++) {
+    const operation = selected[at] as RowOperation
     const draft = draftOf(drafts, operation)
     const { length } = draft.own.versions
     const task = operation.kind === 'related' ? runRelated(drafts, operation) : runOperation(draft, operation)
-    effects.push(
-      yield* previewedMs === undefined ? task : asPreviewed(task, [operation], drafts, previewedMs),
-    )
+    effects[at] = yield* previewedMs === undefined
+      ? task
+      : asPreviewed(task, [operation], drafts, previewedMs)
     if (keeper !== null && draft.own.versions.length > length) yield* keeper.afterWrite(draft, length)
   }
   return effects
@@ -180,27 +196,6 @@ function* asPreviewed<Result>(
     return yield* task
   } finally {
     for (const store of shifted) store.judgeExpiryAt?.(null, true)
-  }
-}
-
-/** Runs a statement of a transaction. False if its result differs from the one that the callback has seen. */
-function* repeatStatement(
-  statement: ProgramStatement,
-  drafts: readonly Draft[],
-  keeper: ReferenceKeeper | null,
-): Task<boolean> {
-  const { operations } = statement
-  const first = operations[0] ?? assert.fail('a statement without operations has no result to compare')
-  const draft = draftOf(drafts, first)
-  const savepoint = operations.length > 1 ? savepointOf(drafts) : []
-  try {
-    return hasExpectedResult(statement, yield* runStatement(statement, drafts, keeper), draft.table)
-  } catch (error) {
-    if (error instanceof MemberRejection) throw error
-    // The callback may have caught the error, and then the statement must have no effect in any shard.
-    rollBack(drafts, savepoint)
-    if (error instanceof KeyTaken) return statement.expected === null
-    return hasExpectedResult(statement, asRejection(error), draft.table)
   }
 }
 

@@ -11,9 +11,16 @@ import { aggregateDraft } from './aggregate-draft.ts'
 import { admitUpdate, assigns, changesTo } from './assignments.ts'
 import type { Draft } from './draft.ts'
 import { isInDroppedPartition, keptFields, mergeObjects, partitionFor } from './kept-values.ts'
-import type { ArrayOperation, Effect, OperationOf, RowOperation } from './program.ts'
+import type { ArrayOperation, Effect, FieldIncrement, OperationOf, RowOperation } from './program.ts'
 import { KeyTaken, Rejection } from './rejection.ts'
-import { blockOfVersions, RowVersion, STEP_ROWS, TOMBSTONE, versionsOf } from './row-version.ts'
+import {
+  blockOfVersions,
+  type CellChanges,
+  RowVersion,
+  STEP_ROWS,
+  TOMBSTONE,
+  versionsOf,
+} from './row-version.ts'
 import { fieldIn, idsOfFields } from './table.ts'
 import { conflictingRows } from './unique-rows.ts'
 import { upsertBy } from './upsert-by.ts'
@@ -21,49 +28,56 @@ import { upsertBy } from './upsert-by.ts'
 const ALL = (): boolean => true
 const NONE = (): boolean => false
 
-export function* runOperation(
+export function runOperation(
   draft: Draft,
   operation: Exclude<RowOperation, OperationOf<'related'>>,
 ): Task<Effect> {
   switch (operation.kind) {
     case 'get':
-      return effectOf(draft, yield* draft.get(operation.keys, operation.fields), operation.fields)
-    case 'query': {
-      const rows = yield* draft.query(operation)
-      return { result: rows.count, rows }
-    }
+    case 'query':
     case 'count':
-      return { result: yield* draft.count(operation.filter) }
+      return read(draft, operation)
     case 'aggregate':
-      return yield* aggregateDraft(draft, operation)
+      return aggregateDraft(draft, operation)
     case 'put':
-      return yield* put(draft, operation)
+      return put(draft, operation)
     case 'merge':
-      return yield* merge(draft, operation)
+      return merge(draft, operation)
     case 'upsertBy':
-      return yield* upsertBy(draft, operation)
+      return upsertBy(draft, operation)
     case 'update':
-      return yield* update(draft, operation)
-    case 'delete': {
-      const rows = yield* select(draft, operation, operation.returned ?? [draft.table.key.id], false)
-      draft.write(
-        rows.map(({ block, at }) => new RowVersion(block, at, TOMBSTONE)),
-        NONE,
-      )
-      return effectOf(draft, rows, operation.returned)
-    }
-    case 'tombstones': {
-      const { table } = draft
-      const all = versionsOf(operation.rows, TOMBSTONE)
-      const spared =
-        operation.sparesVisible && (yield* rowsByKey(draft, operation.rows, [table.key.id], false))
-      const rows = spared ? all.filter((row) => !spared.has(row.keyIn(table))) : all
-      draft.write(rows, NONE)
-      return { result: rows.length }
-    }
+      return update(draft, operation)
+    case 'delete':
+    case 'tombstones':
+      return remove(draft, operation)
     case 'reject':
       throw new Rejection('parameterInvalid', fromSent(operation))
   }
+}
+
+function* read(draft: Draft, operation: OperationOf<'get' | 'query' | 'count'>): Task<Effect> {
+  if (operation.kind === 'count') return { result: yield* draft.count(operation.filter) }
+  if (operation.kind === 'get')
+    return effectOf(draft, yield* draft.get(operation.keys, operation.fields), operation.fields)
+  const rows = yield* draft.query(operation)
+  return { result: rows.count, rows }
+}
+
+function* remove(draft: Draft, operation: OperationOf<'delete' | 'tombstones'>): Task<Effect> {
+  const { table } = draft
+  if (operation.kind === 'delete') {
+    const rows = yield* select(draft, operation, operation.returned ?? [table.key.id], false)
+    draft.write(
+      rows.map(({ block, at }) => new RowVersion(block, at, TOMBSTONE)),
+      NONE,
+    )
+    return effectOf(draft, rows, operation.returned)
+  }
+  const all = versionsOf(operation.rows, TOMBSTONE)
+  const spared = operation.sparesVisible && (yield* rowsByKey(draft, operation.rows, [table.key.id], false))
+  const rows = spared ? all.filter((row) => !spared.has(row.keyIn(table))) : all
+  draft.write(rows, NONE)
+  return { result: rows.length }
 }
 
 function effectOf(
@@ -78,22 +92,18 @@ function* put(draft: Draft, operation: OperationOf<'put'>): Task<Effect> {
   const { table } = draft
   const { onConflict, onTakenKey, positions, returned } = operation
   let rows = versionsOf(operation.rows, operation.partition)
-  let skipped: number[] = []
   if (onTakenKey !== undefined) {
     const taken = yield* rowsByKey(draft, operation.rows, [table.key.id], false)
     if (taken.size > 0 && onTakenKey === 'replan') throw new KeyTaken()
     rows = rows.filter((row) => !taken.has(row.keyIn(table)))
   }
-  if (onConflict !== 'replace') {
-    const conflicting = yield* conflictingRows(draft, rows, onConflict)
-    rows = rows.filter((row) => !conflicting.has(row))
-    skipped = Array.from(conflicting, ({ at }) => positions?.[at] ?? at)
-  }
+  const conflicting = onConflict === 'replace' ? [] : yield* conflictingRows(draft, rows, onConflict)
+  if (conflicting.length > 0) rows = [...new Set(rows).difference(new Set(conflicting))]
   draft.write(rows, ALL)
   return {
-    result: operation.firstKey ?? operation.rows.count - skipped.length,
+    result: operation.firstKey ?? operation.rows.count - conflicting.length,
     rows: returned && blockOfVersions(table, rows, returned),
-    skipped: skipped.length > 0 ? skipped : undefined,
+    skipped: conflicting.length > 0 ? conflicting.map(({ at }) => positions?.[at] ?? at) : undefined,
   }
 }
 
@@ -107,16 +117,26 @@ function* rowsByKey(
   return new Map(rows.map((row) => [row.keyIn(draft.table), row]))
 }
 
-function* select(
+function select(
+  draft: Draft,
+  operation: OperationOf<'update' | 'delete'>,
+  fields: readonly number[],
+  needsPartitions: boolean,
+): Task<RowVersion[]> {
+  const { selection, limit } = operation
+  return 'expression' in selection || limit !== undefined
+    ? selectFirst(draft, operation, fields, needsPartitions)
+    : draft.get(selection, fields, needsPartitions)
+}
+
+function* selectFirst(
   draft: Draft,
   { selection, limit = Number.MAX_SAFE_INTEGER }: OperationOf<'update' | 'delete'>,
   fields: readonly number[],
   needsPartitions: boolean,
 ): Task<RowVersion[]> {
-  if (!('expression' in selection)) {
-    const rows = yield* draft.get(selection, fields, needsPartitions)
-    return rows.length > limit ? rows.slice(0, limit) : rows
-  }
+  if (!('expression' in selection))
+    return (yield* draft.get(selection, fields, needsPartitions)).slice(0, limit)
   const { key } = draft.table
   // Only a read by key returns the partition of each row.
   const found = yield* draft.query({ filter: selection, fields: needsPartitions ? [key.id] : fields, limit })
@@ -132,13 +152,13 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
   const shared =
     members === '{}' ? changes.with(slotOfField((table.dynamicField as Field).id), undefined) : changes
   if (stored.length > 1) yield* admitUpdate(draft, stored, shared)
-  // Give the array its final length now. Each row keeps a copy, which would overallocate if it had to grow.
-  const padded = shared.slice()
-  for (const { field } of increments) padded.length = Math.max(padded.length, slotOfField(field) + 1)
-  const rows: RowVersion[] = []
-  for (const row of stored) {
-    const own = isUniform ? shared : changesTo(table, row, padded, increments, rows.length)
-    if (rows.push(row.changed(own, partitionFor(table, row, operation))) % STEP_ROWS === 0) yield
+  const padded = isUniform || stored.length < 2 ? shared : paddedFor(shared, increments)
+  const rows = stored.slice()
+  for (let at = 0; at < rows.length; at++) {
+    if (at % STEP_ROWS === STEP_ROWS - 1) yield
+    const row = rows[at] as RowVersion
+    const own = isUniform ? shared : changesTo(table, row, padded, increments, at)
+    rows[at] = row.changed(own, partitionFor(table, row, operation))
   }
   draft.write(rows, (id) => assigns(operation, id))
   return effectOf(draft, rows, operation.returned)
@@ -149,9 +169,9 @@ function* merge(draft: Draft, operation: OperationOf<'merge'>): Task<Effect> {
   const { arrays, positions, partition, livePartitions } = operation
   const kept = keptFields(table, operation.rows.values).map((id) => fieldIn(table, id))
   const required = kept.filter((field) => !isOptional(field)).map(({ name }) => name)
-  const read = [table.key.id, ...idsOfFields(kept), ...arrays.map(([id]) => id)]
+  const fields = [table.key.id, ...idsOfFields(kept), ...arrays.map(([id]) => id)]
   const needsPartitions = operation.keepsPartitions || livePartitions !== undefined
-  const present = yield* rowsByKey(draft, operation.rows, read, needsPartitions)
+  const present = yield* rowsByKey(draft, operation.rows, fields, needsPartitions)
   const defaults = new RowVersion(EMPTY_BLOCK, 0, partition)
   const rows = versionsOf(operation.rows).map((given) => {
     const position = positions?.[given.at] ?? given.at

@@ -246,7 +246,7 @@ function* setNull(
   const changes: Cell[] = []
   for (const id of from) if (isCleared(fieldIn(table, id))) changes[slotOfField(id)] = null
   assert(changes.length > 0, 'the catalog keeps an optional field for setNull')
-  const hasPartitionKey = table.schema.fields.some(({ isPartitionKey }) => isPartitionKey)
+  const hasPartitionKey = table.partitionKey !== null
   const { length } = child.own.versions
   const { result } = yield* runOperation(child, {
     kind: 'update',

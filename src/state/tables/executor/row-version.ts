@@ -83,8 +83,8 @@ export class RowVersion {
 }
 
 export function versionsOf(block: RowBlock, partition = 0): RowVersion[] {
-  const rows: RowVersion[] = []
-  for (let at = 0; at < block.count; at++) rows.push(new RowVersion(block, at, partition))
+  const rows = new Array<RowVersion>(block.count)
+  for (let at = 0; at < block.count; at++) rows[at] = new RowVersion(block, at, partition)
   return rows
 }
 
@@ -115,14 +115,18 @@ export function blockOfVersions(
   const keepsColumns = isOneBlock && (isWhole || rows.length > CELL_ROWS_MAX)
   const positions = keepsColumns && !isWhole ? new Uint32Array(rows.map(({ at }) => at)) : null
   const values: Values[] = []
-  for (const id of fields) {
+  for (let at = 0; at < fields.length; at++) {
+    const id = fields[at] as number
     const slot = slotOfField(id)
-    const isKept = keepsColumns && !(isChanged && rows.some(({ changes }) => changes?.[slot] !== undefined))
-    const kept = isKept ? block.values[slot] : undefined
+    const kept = keepsColumns && !(isChanged && isChangedIn(rows, slot)) ? block.values[slot] : undefined
     if (kept === undefined || Array.isArray(kept)) values[slot] = cellsOfVersions(rows, fieldIn(table, id))
     else values[slot] = positions === null ? kept : gatherColumn(kept, positions)
   }
   return { count: rows.length, values }
+}
+
+function isChangedIn(rows: readonly RowVersion[], slot: number): boolean {
+  return rows.some(({ changes }) => changes?.[slot] !== undefined)
 }
 
 /** As `blockOfVersions`, but the encoding of the block depends only on its values. */
@@ -137,8 +141,7 @@ export function blockOfCells(
 }
 
 function cellsOfVersions(rows: readonly RowVersion[], field: Field): Cell[] {
-  if (rows.length === 1) return [(rows[0] as RowVersion).cell(field)]
-  const cells: Cell[] = []
-  for (const row of rows) cells.push(row.cell(field))
+  const cells = new Array<Cell>(rows.length)
+  for (let at = 0; at < rows.length; at++) cells[at] = (rows[at] as RowVersion).cell(field)
   return cells
 }

@@ -31,6 +31,7 @@ export type TableLayout = {
   readonly vectorFields: readonly number[]
   readonly dynamicField: Field | null
   readonly expiryField: Field | null
+  readonly partitionKey: Field | null
   readonly unique: readonly UniqueRule[]
   readonly references: readonly Reference[]
   readonly referrers: readonly Referrer[]
@@ -63,6 +64,7 @@ export function tableLayoutOf(definition: Table): TableLayout {
     vectorFields: idsOfFields(schema.fields.filter(({ type }) => isDenseVector(type))),
     dynamicField: dynamicFieldOf(schema),
     expiryField: expiryFieldOf(definition),
+    partitionKey: schema.fields.find(({ isPartitionKey }) => isPartitionKey) ?? null,
     unique: constraintsOf(definition).unique,
     references: referencesFrom(definition),
     referrers: referrersOf(definition),

@@ -51,6 +51,7 @@ export function keyRuleOf({ key }: TableLayout): UniqueRule {
 
 /** Throws a `Rejection` if rows with different keys have equal values. */
 export function requireDistinct(table: TableLayout, rows: readonly RowVersion[], rule: UniqueRule): void {
+  if (rows.length < 2) return
   const owners = new Map<Tuple, Key>()
   for (const row of rows) {
     const tuple = tupleOf(table, row, rule)
@@ -65,34 +66,46 @@ export function* conflictingRows(
   draft: Draft,
   rows: readonly RowVersion[],
   onConflict: 'error' | 'ignore',
-): Task<ReadonlySet<RowVersion>> {
+): Task<RowVersion[]> {
   const { table } = draft
   if (!table.isLoaded && table.unique.length === 0)
     throw new RequestError(
       'collectionNotLoaded',
       `table '${table.name}' is not loaded, so an insert cannot check whether its IDs are taken; call load() first, or pass onConflict: 'replace'`,
     )
-  const checks: { readonly rule: UniqueRule; readonly taken: Set<Tuple> }[] = []
-  for (const rule of [keyRuleOf(table), ...table.unique]) {
+  const checks: Check[] = []
+  for (let at = -1; at < table.unique.length; at++) {
+    const rule = at < 0 ? keyRuleOf(table) : (table.unique[at] as UniqueRule)
     const rivals = yield* rivalsOf(draft, rows, rule)
-    checks.push({ rule, taken: new Set(rivals.map((row) => tupleOf(table, row, rule))) })
+    if (rivals.length + rows.length > 1)
+      checks.push({ rule, taken: new Set(rivals.map((row) => tupleOf(table, row, rule))) })
   }
-  const conflicting = new Set<RowVersion>()
-  for (const row of rows) {
-    const tuples = checks.map(({ rule }) => tupleOf(table, row, rule))
-    const failed = checks.find(({ taken }, at) => tuples[at] !== null && taken.has(tuples[at] as Tuple))
-    if (failed === undefined) for (const [at, { taken }] of checks.entries()) taken.add(tuples[at] as Tuple)
-    else if (onConflict === 'error') throw violation(table, row, failed.rule)
-    else conflicting.add(row)
-  }
-  return conflicting
+  return checks.length === 0 ? [] : rows.filter((row) => !takeValues(table, row, checks, onConflict))
+}
+
+/** The values that rows have taken under one rule. */
+type Check = { readonly rule: UniqueRule; readonly taken: Set<Tuple> }
+
+/** Adds the row's values to all checks, unless one of the values is taken. */
+function takeValues(
+  table: TableLayout,
+  row: RowVersion,
+  checks: readonly Check[],
+  onConflict: 'error' | 'ignore',
+): boolean {
+  const tuples = checks.map(({ rule }) => tupleOf(table, row, rule))
+  const failed = checks.find(({ taken }, at) => tuples[at] !== null && taken.has(tuples[at] as Tuple))
+  if (failed !== undefined && onConflict === 'error') throw violation(table, row, failed.rule)
+  if (failed === undefined)
+    for (let at = 0; at < checks.length; at++) checks[at]?.taken.add(tuples[at] as Tuple)
+  return failed === undefined
 }
 
 /** The stored and own rows that equal one of `rows` under `rule`. It may add own rows that only have the same hash. */
-export function* rivalsOf(draft: Draft, rows: readonly RowVersion[], rule: UniqueRule): Task<RowVersion[]> {
+export function rivalsOf(draft: Draft, rows: readonly RowVersion[], rule: UniqueRule): Task<RowVersion[]> {
   const own =
     draft.writeCount === 0 ? [] : ownCandidates(draft, rows, rule).filter((row) => draft.isVisible(row))
-  return own.concat(yield* storedRivals(draft, rows, rule))
+  return storedRivals(draft, rows, rule, own)
 }
 
 /** A draft has its rows by key, so only other rules need an index of their values. */
@@ -121,13 +134,19 @@ export function ownRivals(draft: Draft, row: RowVersion, rule: UniqueRule): RowV
     .filter((own) => draft.isVisible(own) && tupleOf(table, own, rule) === tupleOf(table, row, rule))
 }
 
-/** The stored rows that equal one of `rows` under `rule`, unless the draft replaces them. */
-function* storedRivals(draft: Draft, rows: readonly RowVersion[], rule: UniqueRule): Task<RowVersion[]> {
+/** Adds to `rivals` the stored rows that equal one of `rows` under `rule`, unless the draft replaces them. */
+function* storedRivals(
+  draft: Draft,
+  rows: readonly RowVersion[],
+  rule: UniqueRule,
+  rivals: RowVersion[] = [],
+): Task<RowVersion[]> {
   const { table, store, own } = draft
   watch(draft, rows, rule)
   const found = yield* rowsWithValues(store, rows, rule)
   watch(draft, found, keyRuleOf(table))
-  return found.filter((row) => !own.latest.has(row.keyIn(table)))
+  for (const row of found) if (!own.latest.has(row.keyIn(table))) rivals.push(row)
+  return rivals
 }
 
 /** Adds the values of `rows` in the rule's fields to the reads of a watching draft. A watch ignores the rule's `where`. */
@@ -142,19 +161,20 @@ function watchOf(table: TableLayout, rows: readonly RowVersion[], rule: UniqueRu
 }
 
 /** The stored rows that equal one of `rows` under `rule`. */
-export function* rowsWithValues(
+export function rowsWithValues(
   store: RowStore,
   rows: readonly RowVersion[],
   rule: UniqueRule,
 ): Task<RowVersion[]> {
   const { table } = store
-  if (
-    isKeyRule(table, rule) &&
-    table.isLoaded &&
-    !table.hasDroppedPartitions &&
-    rows.length <= PROBE_ROWS.single
-  )
-    return yield* store.get(keysOfRows(table, rows), rule.fields, false)
+  const isByKey = isKeyRule(table, rule) && table.isLoaded && !table.hasDroppedPartitions
+  return isByKey && rows.length <= PROBE_ROWS.single
+    ? store.get(keysOfRows(table, rows), rule.fields, false)
+    : probeValues(store, rows, rule)
+}
+
+function* probeValues(store: RowStore, rows: readonly RowVersion[], rule: UniqueRule): Task<RowVersion[]> {
+  const { table } = store
   const fields = rule.fields.map((id) => fieldIn(table, id))
   const wanted = rows.filter(
     (row) => isCovered(table, row, rule) && fields.every((field) => row.cell(field) !== null),

@@ -57,7 +57,8 @@ export function backfilled(field: Field, column: Column, revisions: ArrayLike<nu
 export function storedRows({ fields, revision = 0 }: Schema, rows: Rows): Rows {
   const { count } = rows
   let columns: Map<number, Column> | undefined
-  for (const { id, backfill } of fields) {
+  for (let at = 0; at < fields.length; at++) {
+    const { id, backfill } = fields[at] as Field
     const validity = rows.columns.get(id)?.validity ?? null
     if (backfill !== undefined || validity === null || count === 0 || countBits(validity, count) > 0) continue
     columns ??= new Map(rows.columns)

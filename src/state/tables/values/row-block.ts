@@ -41,7 +41,8 @@ export function toBlock(rows: Rows | RowBlock): RowBlock {
 export function toRows({ fields }: Schema, block: RowBlock): Rows {
   if (block instanceof ColumnBlock) return block.rows
   const columns = new Map<number, Column>()
-  for (const field of fields) {
+  for (let at = 0; at < fields.length; at++) {
+    const field = fields[at] as Field
     const values = block.values[slotOfField(field.id)]
     if (values !== undefined) columns.set(field.id, toColumn(field, values))
   }
@@ -87,6 +88,9 @@ export function gatherBlock({ values }: RowBlock, rows: Uint32Array): RowBlock {
 
 export function blockBytes({ values }: Pick<RowBlock, 'values'>): number {
   let bytes = 0
-  for (const own of values) if (own !== undefined) bytes += valuesBytes(own)
+  for (let slot = 0; slot < values.length; slot++) {
+    const own = values[slot]
+    if (own !== undefined) bytes += valuesBytes(own)
+  }
   return bytes
 }
