@@ -52,7 +52,8 @@ export function shapeKeyOf({ kind, filter, orderBy }: StatementShape): string {
 /** Returns one key for expressions that differ only in compared numbers. A JSON path is part of the shape, and can contain any text. */
 function expressionKeyOf(expression: Expression): string {
   if (typeof expression !== 'string') return `${expressionKeyOf(expression.text)}\0${show(expression.tree)}`
-  if (expression.length > EXPRESSION_CHARS_MAX || expression.includes('[')) return expression
+  if (expression === '' || expression.length > EXPRESSION_CHARS_MAX || expression.includes('['))
+    return expression
   return expression.replace(COMPARED_NUMBER, '0')
 }
 
@@ -115,7 +116,7 @@ function collectConditions(node: Syntax, shape: FilterShape): void {
 }
 
 export function showPath(name: string, path: Column['path']): string {
-  return name + path.map((step) => `[${JSON.stringify(step)}]`).join('')
+  return path.reduce<string>((text, step) => `${text}[${JSON.stringify(step)}]`, name)
 }
 
 function showColumn({ schema }: Table, { field, path }: Column): string {

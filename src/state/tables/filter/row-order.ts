@@ -36,15 +36,14 @@ export function rowComparator(rows: Rows, keys: readonly OrderKey[]): RowCompara
   const steps = keys.map((key): RowComparator => {
     const column = rows.columns.get(key.field) ?? assert.fail('the rows lack an ordering field')
     const valueAt = orderValuesOf(column, key)
-    const values = Array.from({ length: column.length }, (_, row) => valueAt(row))
+    const values: OrderValue[] = []
+    for (let row = 0; row < column.length; row++) values.push(valueAt(row))
     return (left, right) => compareOrderValues(values[left] ?? null, values[right] ?? null, key)
   })
   return (left, right) => {
-    for (const step of steps) {
-      const order = step(left, right)
-      if (order !== 0) return order
-    }
-    return 0
+    let order = 0
+    for (let at = 0; at < steps.length && order === 0; at++) order = (steps[at] as RowComparator)(left, right)
+    return order
   }
 }
 
@@ -59,7 +58,7 @@ export function firstRows(count: number, limit: number, compare: RowComparator):
     first = first.sort(compare).slice(0, limit)
     last = first[limit - 1] as number
   }
-  return Uint32Array.from(first.sort(compare).slice(0, limit))
+  return new Uint32Array(first.sort(compare).slice(0, limit))
 }
 
 /** Breaks ties by ascending primary key. Keys after the primary key have no effect, and are omitted. */

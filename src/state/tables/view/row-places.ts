@@ -29,7 +29,7 @@ export function gatherPlaces(
   places: Uint32Array,
 ): Rows {
   const columns = new Map<number, Column>()
-  const [first] = segments
+  const first = segments[0]
   // In the first segment, a row's position equals its number.
   if (first !== undefined && segments.length === 1 && places.length > 0)
     for (const field of fields) columns.set(field.id, first.gather(field, places))
