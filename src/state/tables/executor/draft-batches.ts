@@ -58,8 +58,8 @@ function runsOf(table: TableLayout, all: readonly RowVersion[]): Run[] {
     const row = all[at] as RowVersion
     if (row.block !== last?.block || row.changes !== last.changes || row.partition !== last.partition) {
       // A null vector takes as much space as a real one, so rows that omit a vector stay apart.
-      const { partition } = row
-      const shape = vectorFields.length === 0 ? partition : `${partition} ${vectorsIn(row, vectorFields)}`
+      let shape: string | number = row.partition
+      for (const id of vectorFields) shape = `${shape} ${row.has(id)}`
       group = groups.get(shape) ?? []
       groups.set(shape, group)
     }
@@ -70,13 +70,10 @@ function runsOf(table: TableLayout, all: readonly RowVersion[]): Run[] {
   for (const rows of groups.values()) {
     const { partition } = rows[0] as RowVersion
     const fields = partition === TOMBSTONE ? [table.key.id] : storedFields.filter((id) => isInAny(rows, id))
-    for (const part of splitBulk(rows)) runs.push({ partition, rows: blockOfVersions(table, part, fields) })
+    for (const part of splitBulk(rows))
+      runs.push({ partition, rows: blockOfVersions(table, part, fields, 0) })
   }
   return runs
-}
-
-function vectorsIn(row: RowVersion, vectorFields: readonly number[]): string {
-  return vectorFields.filter((id) => row.has(id)).join()
 }
 
 function isInAny(rows: readonly RowVersion[], field: number): boolean {

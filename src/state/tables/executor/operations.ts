@@ -11,16 +11,9 @@ import { aggregateDraft } from './aggregate-draft.ts'
 import { admitUpdate, assigns, changesTo } from './assignments.ts'
 import type { Draft } from './draft.ts'
 import { isInDroppedPartition, keptFields, mergeObjects, partitionFor } from './kept-values.ts'
-import type { ArrayOperation, Effect, FieldIncrement, OperationOf, RowOperation } from './program.ts'
+import type { ArrayOperation, Effect, OperationOf, RowOperation } from './program.ts'
 import { KeyTaken, Rejection } from './rejection.ts'
-import {
-  blockOfVersions,
-  type CellChanges,
-  RowVersion,
-  STEP_ROWS,
-  TOMBSTONE,
-  versionsOf,
-} from './row-version.ts'
+import { blockOfVersions, RowVersion, STEP_ROWS, TOMBSTONE, versionsOf } from './row-version.ts'
 import { fieldIn, idsOfFields } from './table.ts'
 import { conflictingRows } from './unique-rows.ts'
 import { upsertBy } from './upsert-by.ts'
@@ -152,12 +145,11 @@ function* update(draft: Draft, operation: OperationOf<'update'>): Task<Effect> {
   const shared =
     members === '{}' ? changes.with(slotOfField((table.dynamicField as Field).id), undefined) : changes
   if (stored.length > 1) yield* admitUpdate(draft, stored, shared)
-  const padded = isUniform || stored.length < 2 ? shared : paddedFor(shared, increments)
   const rows = stored.slice()
   for (let at = 0; at < rows.length; at++) {
     if (at % STEP_ROWS === STEP_ROWS - 1) yield
     const row = rows[at] as RowVersion
-    const own = isUniform ? shared : changesTo(table, row, padded, increments, at)
+    const own = isUniform ? shared : changesTo(table, row, shared, increments, at)
     rows[at] = row.changed(own, partitionFor(table, row, operation))
   }
   draft.write(rows, (id) => assigns(operation, id))

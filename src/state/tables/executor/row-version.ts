@@ -1,11 +1,12 @@
 /** One row during an execution. It refers to its values in a view or in a request, so reading or updating it copies none. */
 
+import type { Column } from '../columns/column.ts'
 import { gatherColumn } from '../columns/gather-rows.ts'
 import type { Field } from '../columns/schema.ts'
 import { combineHashes } from '../shard/watches.ts'
 import { foldCase } from '../values/case-folding.ts'
 import { type Cell, cellAt, defaultCell, hashOfCell, type Key, type Values } from '../values/cells.ts'
-import { CELL_ROWS_MAX, EMPTY_BLOCK, type RowBlock, slotOfField } from '../values/row-block.ts'
+import { CELL_ROWS_MAX, type RowBlock, slotOfField } from '../values/row-block.ts'
 import { fieldIn, type TableLayout } from './table.ts'
 
 /** New values, indexed by `slotOfField`. */
@@ -94,39 +95,41 @@ export function isExpired(row: RowVersion, { expiryField }: TableLayout, nowMs: 
 }
 
 /**
- * Builds a block with the given fields of the rows. If all rows come from one block, it can reuse the unchanged columns
- * without decoding their cells.
+ * Builds a block with the given fields of the rows. If they all have a field's unchanged value in one column, the block takes that
+ * column or a part of it, without decoding its cells. It copies a part only for more than `cellRowsMax` rows.
  */
 export function blockOfVersions(
   table: TableLayout,
   rows: readonly RowVersion[],
   fields: readonly number[],
+  cellRowsMax: number = CELL_ROWS_MAX,
 ): RowBlock {
-  const block = rows[0]?.block ?? EMPTY_BLOCK
-  let isOneBlock = true
-  let isWhole = rows.length === block.count
-  let isChanged = false
-  for (let at = 0; at < rows.length; at++) {
-    const row = rows[at] as RowVersion
-    isOneBlock &&= row.block === block
-    isWhole &&= row.at === at
-    isChanged ||= row.changes !== null
-  }
-  const keepsColumns = isOneBlock && (isWhole || rows.length > CELL_ROWS_MAX)
-  const positions = keepsColumns && !isWhole ? new Uint32Array(rows.map(({ at }) => at)) : null
+  const isWhole = rows.length === rows[0]?.block.count && rows.every((row, at) => row.at === at)
+  if (!isWhole && rows.length <= cellRowsMax) return blockOfCells(table, rows, fields)
+  const positions = isWhole ? null : new Uint32Array(rows.map(({ at }) => at))
+  // Consecutive rows of a bulk write share their block and their changes, so one of them can stand for all.
+  const distinct = rows.filter(
+    (row, at) => at === 0 || row.block !== rows[at - 1]?.block || row.changes !== rows[at - 1]?.changes,
+  )
   const values: Values[] = []
   for (let at = 0; at < fields.length; at++) {
     const id = fields[at] as number
     const slot = slotOfField(id)
-    const kept = keepsColumns && !(isChanged && isChangedIn(rows, slot)) ? block.values[slot] : undefined
-    if (kept === undefined || Array.isArray(kept)) values[slot] = cellsOfVersions(rows, fieldIn(table, id))
-    else values[slot] = positions === null ? kept : gatherColumn(kept, positions)
+    const column = sharedColumnOf(distinct, slot)
+    if (column === null) values[slot] = cellsOfVersions(rows, fieldIn(table, id))
+    else values[slot] = positions === null ? column : gatherColumn(column, positions)
   }
   return { count: rows.length, values }
 }
 
-function isChangedIn(rows: readonly RowVersion[], slot: number): boolean {
-  return rows.some(({ changes }) => changes?.[slot] !== undefined)
+function sharedColumnOf(rows: readonly RowVersion[], slot: number): Column | null {
+  const column = rows[0]?.block.values[slot]
+  if (column === undefined || Array.isArray(column)) return null
+  for (let at = 0; at < rows.length; at++) {
+    const { block, changes } = rows[at] as RowVersion
+    if (block.values[slot] !== column || changes?.[slot] !== undefined) return null
+  }
+  return column
 }
 
 /** As `blockOfVersions`, but the encoding of the block depends only on its values. */
@@ -136,7 +139,10 @@ export function blockOfCells(
   fields: readonly number[],
 ): RowBlock {
   const values: Values[] = []
-  for (const id of fields) values[slotOfField(id)] = cellsOfVersions(rows, fieldIn(table, id))
+  for (let at = 0; at < fields.length; at++) {
+    const id = fields[at] as number
+    values[slotOfField(id)] = cellsOfVersions(rows, fieldIn(table, id))
+  }
   return { count: rows.length, values }
 }
 
