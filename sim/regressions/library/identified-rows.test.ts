@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../src/api/api.ts'
-import { every, is, isNull, some } from '../../../src/api/operators.ts'
+import { every, inArray, is, isNull, some } from '../../../src/api/operators.ts'
 import { runConnected } from './connect-scenario.ts'
 
 function scenario(title: string, script: (db: Database) => Promise<void>): void {
@@ -35,6 +35,19 @@ scenario('a Date does not identify a row by a time with microseconds', async (db
   assert.equal((await readings.deleteOne({ sensorId: 1, at: second })).id, 1)
   assert.deepEqual(await readings.query({ limit: 9, fields: ['n'] }), [{ id: 0, n: 0 }])
 })
+
+scenario(
+  'a list of Dates for a time with microseconds counts against the limit on conditions',
+  async (db) => {
+    const readings = await db.tables.create('readings', { schema: { at: 'date' } })
+    await db.tables.alterField('readings', 'at', { microseconds: true })
+    await db.tables.get('readings').insert([{ id: 1, at: '1970-01-01T00:00:00.007100Z' }])
+    const count = (length: number) =>
+      readings.count({ where: { at: inArray(Array.from({ length }, (_, ms) => new Date(ms))) } })
+    assert.equal(await count(1_000), 1)
+    await assert.rejects(count(70_000), { code: 'parameterInvalid', message: /more than 131072 conditions/ })
+  },
+)
 
 scenario('values that a condition treats as equal violate a unique constraint', async (db) => {
   const rows = await db.tables.create('rows', {

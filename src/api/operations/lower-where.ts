@@ -122,8 +122,7 @@ class Lowering {
   }
 
   #field(name: string, condition: unknown, parent: string): Syntax {
-    if (++this.#count > CONDITIONS_MAX)
-      throw invalidArgument(`where has more than ${CONDITIONS_MAX} conditions; use inArray() with a list`)
+    this.#add(1, 'use inArray() with a list')
     const what = `${parent}.${name}`
     const exact = targetOf(this.#schema, name, parent)
     if (!isPlainObject(condition)) return equals(exact, condition, what)
@@ -131,10 +130,20 @@ class Lowering {
     if (typeof ignoreCase !== 'boolean') throw wrong(`${what}.ignoreCase`, 'a boolean', ignoreCase)
     if (ignoreCase) requireString(exact, `${what}.ignoreCase`)
     const target = ignoreCase ? { ...exact, ignoresCase: true } : exact
-    const parts = Object.keys(operators).map((operator) =>
-      lowerOperator(target, operator, operators[operator], `${what}.${operator}`),
-    )
+    const parts = Object.keys(operators).map((operator) => {
+      const value = operators[operator]
+      // A `Date` stands for its whole millisecond, so such a list becomes one comparison for each string, and two for each `Date`.
+      if (target.hasMicroseconds && Array.isArray(value))
+        this.#add(value.length + value.filter(isDate).length, `each Date in ${what} counts as two`)
+      return lowerOperator(target, operator, value, `${what}.${operator}`)
+    })
     return nonEmpty(parts, what)
+  }
+
+  #add(conditions: number, hint: string): void {
+    this.#count += conditions
+    if (this.#count > CONDITIONS_MAX)
+      throw invalidArgument(`where has more than ${CONDITIONS_MAX} conditions; ${hint}`)
   }
 }
 

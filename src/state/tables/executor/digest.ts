@@ -3,7 +3,8 @@
  * can be large, so the commit compares their digests (docs/internals/formats/library-calls.md). The digest of a read
  * also names the state of the view that it has read, so that the commit need not repeat it if its rows are unchanged.
  *
- * The preview and the commit may run on different nodes, so any change to the digest needs a new cluster version.
+ * The preview and the commit may run on different nodes, but a library calls only the nodes of its own release. A change to the digest
+ * therefore needs a new cluster version only for the frames that a gateway forwards (`FEATURE_VERSIONS.selectingFrames`).
  */
 
 import { Buffer } from 'node:buffer'
