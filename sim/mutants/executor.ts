@@ -95,9 +95,9 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
   bug(
     'executor-batches-without-read-index',
     'the reads of a batch see every write before their read index',
-    'src/api/operations/reads/forward-batch.ts',
-    'sequences[at] ?? null',
-    '1',
+    'src/api/operations/reads/read-batches.ts',
+    'sequence: feed.currentSequence',
+    'sequence: 1',
   ),
   bug(
     'executor-batch-skips-privileges',

@@ -2,18 +2,26 @@
  * A handle sends its concurrent short reads as one call, because a call costs more than a read
  * (docs/internals/design/tables/transactions.md#batches-of-reads). This operation unpacks that call, under the limits of
  * brief-reads.ts. The row reads that need only one shard go to the views together. Any other read runs with the code of its own operation.
+ *
+ * Failure model: a read has no result if it fails, or if its view is not ready or declines it. The client then sends that read alone.
  */
 
-import type { BriefRead } from '../../../server/tables/service/brief-reads.ts'
-import type { BriefResult } from '../../../server/tables/service/call-dispatcher.ts'
+import type { ByteString } from '../../../base/bytes.ts'
+import { clockOffsetOf } from '../../../env/clock.ts'
+import type { TrackedCall } from '../../../server/tables/activity/tracked-call.ts'
+import type { Call } from '../../../server/tables/call/call.ts'
+import { isReady } from '../../../server/tables/reader/shard-reader.ts'
+import type { BriefRead, BriefResult } from '../../../server/tables/service/brief-reads.ts'
+import type { Table } from '../../../state/tables/catalog/tables.ts'
+import { type TableLayout, tableLayoutOf } from '../../../state/tables/executor/table.ts'
+import { EncodedValue } from '../../../state/tables/values/value-codec.ts'
 import { BATCHED_OPERATIONS, BATCHED_READS_MAX, invalidArgument } from '../../arguments.ts'
 import { previewOperations } from '../previews.ts'
 import { relatedOperations } from '../relations/related-operations.ts'
 import { rowOperations } from '../row-operations.ts'
 import type { ReadClient, ServiceClient } from '../service-client.ts'
 import type { Statement } from '../transaction-statements.ts'
-import { forwardBatch, type RoutedRead } from './forward-batch.ts'
-import { routeCall } from './plan-read.ts'
+import { planForwarded, routeCall } from './plan-read.ts'
 import { searchOperations } from './search-operations.ts'
 
 export type BatchedRead = readonly [operation: string, ...args: unknown[]]
@@ -21,6 +29,19 @@ export type BatchedRead = readonly [operation: string, ...args: unknown[]]
 export type ReadBatchOperations = {
   /** The result of each read, or null if the client must send that read alone. */
   readBatch(reads: readonly BatchedRead[]): Promise<unknown[]>
+}
+
+/** An authorized read of one shard. `position` is its place in the client's batch. */
+type RoutedRead = {
+  readonly position: number
+  readonly table: Table
+  readonly layout: TableLayout
+  readonly number: number
+  readonly shard: ByteString
+  /** The sequence that the view must have reached. Null until that is known. */
+  sequence: number | null
+  readonly read: readonly unknown[]
+  readonly tracked: TrackedCall
 }
 
 type Reads = Record<string, (...args: unknown[]) => Promise<unknown>>
@@ -73,15 +94,24 @@ async function runAll(
       const found =
         name === undefined ? null : brief.authorize(position, QUERY, caller.targetOf('Query', name))
       const route = found && routeCall(one, found.table)
-      if (found && route)
-        routed.push({
-          position,
-          table: found.table,
-          tracked: found.tracked,
-          read: route.read,
-          number: route.number,
-        })
-      else running.push(runOperation(caller, brief, position, one, results))
+      if (found && route) {
+        const { table, tracked } = found
+        const { read, number } = route
+        const layout = tableLayoutOf(table)
+        const shard = layout.shards[number] as ByteString
+        const feed = brief.call.feeds.feedOf(shard)
+        if (feed !== null)
+          routed.push({
+            position,
+            table,
+            layout,
+            number,
+            shard,
+            sequence: feed.currentSequence,
+            read,
+            tracked,
+          })
+      } else running.push(runOperation(caller, brief, position, one, results))
     } catch {
       // The read reports its error when it is sent alone, and so does one that rejects.
     }
@@ -110,4 +140,32 @@ async function runOperation(
   }
   const bound = (BINDERS[one[0]] ?? rowOperations)(client) as unknown as Reads
   results[position] = { result: await bound[one[0]]?.(...one.slice(1)) }
+}
+
+/** Does for all reads at once what run-read.ts does for one, and stores the encoded result of each answered read in `results`. */
+async function forwardBatch(
+  { feeds, reader, clock }: Call,
+  all: readonly RoutedRead[],
+  results: BriefResult[],
+): Promise<void> {
+  // Only a replica that is not the sole voter needs ReadIndex. A group that fails it must not fail the reads of other groups.
+  if (all.some(({ sequence }) => sequence === null))
+    await Promise.allSettled(all.map(async (one) => (one.sequence ??= await reader.nextSequence(one.shard))))
+  // A view that is not ready must not cost the other reads their results.
+  const sent = all.filter((one) => one.sequence !== null && isReady(feeds.feedOf(one.shard), one))
+  if (sent.length === 0) return
+  const reads = sent.map(({ shard, number, read }) => [shard, number, read] as const)
+  const reply = await reader.run(
+    { kind: 'batch', reads, nowMs: clock.wallMs(), clockOffsetMs: clockOffsetOf(clock) },
+    sent,
+  )
+  if (reply?.kind !== 'answers') return
+  reply.answers.forEach((answer, at) => {
+    if (answer === null) return
+    const { position, table, number, read, tracked } = sent[at] as RoutedRead
+    const { 0: result, 1: shapeKey, 2: count, 3: rowsExamined } = answer
+    tracked.onForwarded(table, number, () => planForwarded({ read, number }, table)?.operations[0])
+    tracked.onAnswered(table, { shapeKey, count, rowsExamined })
+    results[position] = { result: new EncodedValue(result) }
+  })
 }

@@ -19,6 +19,7 @@ import type { Tables } from '../../../state/tables/catalog/tables.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { parseGuardedOutcome } from '../../../state/tables/shard/guarded-write.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
+import type { Activity } from '../activity/activity.ts'
 import { type Call, callerRights } from '../call/call.ts'
 import { changeReceipt } from '../call/request-tags.ts'
 import { bindReferences } from '../constraints/define-references.ts'
@@ -51,13 +52,7 @@ import {
 } from './commit-request.ts'
 import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from './deferred-commands.ts'
 import type { ReceiptIn } from './former-targets.ts'
-import {
-  type EndedFrame,
-  type FrameResult,
-  type RecordWrite,
-  resultsOf,
-  trackEncoded,
-} from './member-results.ts'
+import { type EndedFrame, type FrameResult, resultsOf, trackEncoded } from './member-results.ts'
 import { observeCommit } from './observe-commit.ts'
 import { planAgain } from './plan-again.ts'
 import { planMembers, type Routed, routeByHeaders, unplannedMember } from './plan-members.ts'
@@ -71,7 +66,7 @@ type Attempted = EndedFrame | { readonly output: unknown }
 export async function commitFrame(
   call: Call,
   request: CommitRequest,
-  recordWrite?: RecordWrite,
+  activity: Activity | null = null,
 ): Promise<FrameResult> {
   const committer = new Committer(call, request)
   let ended: Attempted
@@ -81,7 +76,7 @@ export async function commitFrame(
     committer.end()
   }
   if ('output' in ended) return { results: [{ kind: 'committed', outputs: [ended.output], replies: [] }] }
-  const results = await resultsOf(call, committer.request, ended, recordWrite)
+  const results = await resultsOf(call, committer.request, ended, activity)
   if (request.members.length > 1 || request.assumed !== undefined)
     return results === null
       ? {

@@ -9,6 +9,7 @@ import type { Effect } from '../../../state/tables/executor/program.ts'
 import { Rejection } from '../../../state/tables/executor/rejection.ts'
 import { toBlock } from '../../../state/tables/values/row-block.ts'
 import { decodeByteString } from '../../../state/tables/values/value-codec.ts'
+import type { Activity } from '../activity/activity.ts'
 import { shapeOfOperation, TrackedCall } from '../activity/tracked-call.ts'
 import type { Call } from '../call/call.ts'
 import type { Frame, FrameMember, FrameReply, KeyCommand, KeyResults } from '../frames/frame.ts'
@@ -46,9 +47,6 @@ export type EndedFrame = {
   readonly attempts: readonly ShardAttempt[]
 }
 
-/** Accounts for a single write that has ended. */
-export type RecordWrite = (write: TrackedCall, failure?: { readonly error: unknown }) => void
-
 export function decodedEffect({ result, skipped, rows }: WriteEffect): Effect {
   return { result, skipped, rows: rows && toBlock(new EncodedRows(rows)) }
 }
@@ -61,7 +59,7 @@ export async function resultsOf(
   call: Call,
   request: CommitRequest,
   ended: EndedFrame,
-  recordWrite: RecordWrite | undefined,
+  activity: Activity | null,
 ): Promise<MemberResult[] | null> {
   const { members } = request
   const { reply } = ended
@@ -91,7 +89,7 @@ export async function resultsOf(
       return { kind: 'failed', error: cause as Error }
     }
   })
-  account(call, request, ended, outcomes, results, recordWrite)
+  account(call, request, ended, outcomes, results, activity)
   return results
 }
 
@@ -155,7 +153,7 @@ function account(
   { reply, frame, statements, attempts }: EndedFrame,
   outcomes: readonly RecordedOutcome[],
   results: readonly MemberResult[],
-  recordWrite: RecordWrite | undefined,
+  activity: Activity | null,
 ): void {
   const { tracked } = call
   if (tracked !== undefined && reply.kind === 'applied') tracked.conflicts += reply.refusals
@@ -177,7 +175,8 @@ function account(
       if (decode !== undefined && result.kind === 'committed')
         write.onAnswered(planned.table, { shapeKey: result.outputs[1] as string, count: 0, rowsExamined: 0 })
       write.onExamined(attempts, examined)
-      if (own === undefined) recordWrite?.(write, result.kind === 'failed' ? result : undefined)
+      if (own === undefined)
+        activity?.record(write, call.clock.monotonicMs(), result.kind === 'failed' ? result : undefined)
     }
   }
 }

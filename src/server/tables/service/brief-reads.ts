@@ -14,6 +14,7 @@ import { UNLEASED_BYTES_MAX } from '../../../base/memory-plan.ts'
 import type { Timer } from '../../../env/clock.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import type { ExecutorRequest, ViewReply, ViewRequest } from '../../views/view-messages.ts'
+import type { Activity } from '../activity/activity.ts'
 import { TrackedCall } from '../activity/tracked-call.ts'
 import { isAuthorized } from '../call/authorize.ts'
 import { type Call, findTable, type OfTable } from '../call/call.ts'
@@ -33,26 +34,38 @@ export type BriefRead = {
   ) => { table: Table; tracked: TrackedCall }
 }
 
+export type BriefResult = { readonly result: unknown } | null
+
 export const NOT_BRIEF: Error = new Error('the read must be sent alone')
 /** Bounds the time for which a group without a quorum delays the reads of other groups. */
 export const BATCH_TIMEOUT_MS = 500
 
 /**
- * Runs `work`, and stores the accounting of each read in `reads`. Names are resolved in the local catalog while ReadIndex
+ * Runs `work`, and accounts for each read that has a result. Names are resolved in the local catalog while ReadIndex
  * confirms it. Resolves with null if that catalog was stale, or after a timeout. With `timeoutMs`, even a wait for the views times out.
  */
-export function runBriefReads<Results>(
+export function runBriefReads(
   outer: Call,
   reader: Call['reader'],
-  work: (read: BriefRead) => Promise<Results>,
-  reads: TrackedCall[],
+  work: (read: BriefRead) => Promise<BriefResult[]>,
+  activity: Activity | null,
   timeoutMs?: number,
-): Promise<Results | null> {
-  const { promise, resolve, reject } = Promise.withResolvers<Results | null>()
+): Promise<BriefResult[] | null> {
+  const { promise, resolve, reject } = Promise.withResolvers<BriefResult[] | null>()
+  const reads: TrackedCall[] = []
   // Otherwise only ReadIndex has a timeout, so a sole voter usually needs no timer.
   let timer: Timer | undefined
-  const startTimer = (): Timer =>
-    (timer ??= outer.clock.setTimer(timeoutMs ?? BATCH_TIMEOUT_MS, () => resolve(null)))
+  let hasEnded = false
+  const end = (results: BriefResult[] | null = null): void => {
+    if (hasEnded) return
+    hasEnded = true
+    timer?.cancel()
+    const nowMs = outer.clock.monotonicMs()
+    // A read without a result is counted when its client sends it alone.
+    reads.forEach((read, at) => results?.[at] && activity?.record(read, nowMs))
+    resolve(results)
+  }
+  const startTimer = (): Timer => (timer ??= outer.clock.setTimer(timeoutMs ?? BATCH_TIMEOUT_MS, end))
   const confirmed = outer.catalog.readNow()
   if (confirmed === null || timeoutMs !== undefined) startTimer()
   const known = confirmed ?? outer.catalog.known
@@ -63,11 +76,10 @@ export function runBriefReads<Results>(
     detectsNewFields: true,
   }
   const caller = { principal: call.principal, origin: call.origin }
-  const startedMs = call.clock.monotonicMs()
   const authorize: BriefRead['authorize'] = (position, methods, target) => {
     for (const method of methods) if (!isAuthorized(call, method, target, known)) throw NOT_BRIEF
     const table = findTable(known, call, target)
-    const tracked = new TrackedCall(0, methods[0] as string, caller, table, startedMs)
+    const tracked = new TrackedCall(0, methods[0] as string, caller, table, call.startedMs)
     reads[position] = tracked
     return { table, tracked }
   }
@@ -78,7 +90,10 @@ export function runBriefReads<Results>(
       : Promise.all([outer.catalog.read(), work(read)]).then(([current, results]) =>
           current.version === known.version ? results : null,
         )
-  void outcome.then(resolve, reject).then(() => timer?.cancel())
+  outcome.then(end, (error: unknown) => {
+    reject(error)
+    end()
+  })
   return promise
 }
 
