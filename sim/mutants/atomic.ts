@@ -22,6 +22,6 @@ export const ATOMIC_MUTANTS: readonly Mutant[] = [
   bug(
     'grant-check-skipped',
     'each row change needs its grant on the collection',
-    edit(GATEWAY, '!isAuthorized(call, method, one, catalog)', 'false'),
+    edit(GATEWAY, 'missingPrivilege(call, catalog, one)', 'null'),
   ),
 ]

@@ -107,12 +107,12 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
   'header-unauthorized': [
     headers('the gateway checks the privileges of a header'),
     `${COMMITS}/plan-members.ts`,
-    '!isAuthorized(call, request.method, request, catalog)',
+    'missingPrivilege(call, catalog, request) !== null',
     'false',
   ],
   'header-reveals-rows': [
     headers('the gateway checks the privileges of a header'),
-    `${COMMITS}/plan-members.ts`,
+    `${COMMITS}/resolve-statements.ts`,
     "!isAuthorized(call, 'Query', request, catalog)",
     'false',
   ],

@@ -7,7 +7,6 @@ import { isLinked } from '../../../state/tables/catalog/references.ts'
 import { type Table, type Tables, tableNamed } from '../../../state/tables/catalog/tables.ts'
 import { idFieldOf, shardKeyOf } from '../../../state/tables/columns/sharding.ts'
 import type { ProgramStatement } from '../../../state/tables/executor/program.ts'
-import { isAuthorized } from '../call/authorize.ts'
 import { type Call, databaseOf } from '../call/call.ts'
 import type { FrameMember } from '../frames/frame.ts'
 import { type Route, routeValues } from '../shards/shard-routing.ts'
@@ -16,7 +15,7 @@ import { ShardAttempts } from '../statements/run-statements.ts'
 import type { ShardAttempt } from '../store/shard-attempt.ts'
 import type { MemberRequest } from './commit-request.ts'
 import { formerTargets } from './former-targets.ts'
-import { NO_ROWS, type PlannedStatement, type RowRequest } from './resolve-statements.ts'
+import { missingPrivilege, NO_ROWS, type PlannedStatement, type RowRequest } from './resolve-statements.ts'
 
 /** The statements of each member, and the shards that they use. */
 export type Routed = {
@@ -39,8 +38,7 @@ export function routeByHeaders(
     const own: PlannedStatement[] = []
     for (const request of member.rows) {
       const table = settledTable(call, catalog, request)
-      if (table === null || !isAuthorized(call, request.method, request, catalog)) return null
-      if (request.revealsRows === true && !isAuthorized(call, 'Query', request, catalog)) return null
+      if (table === null || missingPrivilege(call, catalog, request) !== null) return null
       const route = routeOf(table, request, member)
       if (route === null) return null
       const { shards, shardValues } = route
