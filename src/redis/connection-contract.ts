@@ -1,6 +1,7 @@
 /** The interface between a Redis connection's state machine (redis-connection.ts) and the owner of its socket. */
 import type { Buffer } from 'node:buffer'
 import type { ByteString } from '../base/bytes.ts'
+import type { CancelSignal } from '../base/cancellation.ts'
 import type { MemoryLeases } from '../base/memory-lease.ts'
 import type { Reply } from '../state/keys/reply.ts'
 import type { BlockedCommand, BlockingRequest } from './blocking-request.ts'
@@ -27,7 +28,7 @@ export type RedisConnectionOptions = {
     isClientGone: () => boolean,
   ) => BlockedCommand
   /** See `KeySession.awaitData`. */
-  readonly awaitData?: (request: BlockingRequest, signal: AbortSignal) => Promise<Reply>
+  readonly awaitData?: (request: BlockingRequest, signal: CancelSignal) => Promise<Reply>
   /** Returns the factory for HOLDFAST.CALL handlers, or null until the node is ready to serve. */
   readonly callHandlers?: () => CallHandlerFactory | null
   /** Called for the plain data commands of `connect()`, whose connections all begin with a HOLDFAST.CALL. */

@@ -5,7 +5,6 @@
  */
 
 import assert from 'node:assert/strict'
-import type { ByteString } from '../../../base/bytes.ts'
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { sleep } from '../../../env/clock.ts'
 import { STALE_LEASE_CHECK } from '../../../state/keys/outbox/outbox-command.ts'
@@ -34,7 +33,7 @@ export async function confirmCommand(
   queue: RoundOwner,
   command: Command,
   frames: readonly QueuedFrame[],
-  pending: readonly { readonly shard: ByteString; readonly write: PendingWrite }[],
+  pending: readonly PendingWrite[],
 ): Promise<void> {
   let result: AtomicResult
   let replies: FrameReply[] | null = null
@@ -49,7 +48,7 @@ export async function confirmCommand(
         command.frames.map((one, at) => replyTo(one, command, committed, frames[at]?.refusals ?? 0))
     } finally {
       const isApplied = replies?.every(({ kind }) => kind === 'applied') === true
-      for (const { shard, write } of pending) queue.states.endWrite(shard, write, isApplied)
+      for (const write of pending) queue.states.endWrite(write, isApplied)
       queue.advance()
     }
     if (replies === null) await onRefused(queue, command, frames, result)

@@ -288,10 +288,10 @@ export class Round {
       }
       if (frames.length === 0) continue
       for (const { frame, outcomes } of executed)
-        for (let at = 0; at < outcomes.length; at++) {
+        outcomes.forEach((outcome, at) => {
           const priority = frame.members[at]?.priority
-          if (priority !== undefined) holds.update(priority, outcomes[at] as MemberOutcome, frame.shards)
-        }
+          if (priority !== undefined) holds.update(priority, outcome, frame.shards)
+        })
 
       const id = isPipelined || this.#commands.length > 1 ? newId() : undefined
       const written = new Map<RoundShard, readonly EncodedBatch[]>()
@@ -299,13 +299,10 @@ export class Round {
         const one = this.#stores[store] as Shard
         written.set(one, batches)
         const { shard, revision, sequence } = one
-        return {
-          shard,
-          write: { round: this, revision, sequence, id, batches: batches.map(({ bytes }) => bytes) },
-        }
+        return { shard, round: this, revision, sequence, id, batches: batches.map(({ bytes }) => bytes) }
       })
       const command = buildCommand(executed, written, { id, newId, reservation })
-      for (const { shard, write } of pending) states.addWrite(shard, write)
+      for (const write of pending) states.addWrite(write)
       void confirmCommand(this.#queue, command, frames, pending)
     }
   }

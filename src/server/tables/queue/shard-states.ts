@@ -11,6 +11,7 @@ const PENDING_BYTES_MAX = 1024 * 1024
 
 /** A command in flight that writes the shard. */
 export type PendingWrite = {
+  readonly shard: ByteString
   readonly round: object
   /** The `revision` of its frames. */
   readonly revision: string
@@ -61,30 +62,26 @@ export class ShardStates {
   }
 
   endExecution(shard: ByteString): void {
-    this.#change(shard, (state) => (state.executing = null))
+    const state = this.#states.get(shard) as State
+    state.executing = null
+    if (state.pending.length === 0) this.#states.delete(shard)
   }
 
   /** Call while the write's round is executing. */
-  addWrite(shard: ByteString, write: PendingWrite): void {
-    this.#change(shard, ({ pending }) => pending.push(write))
+  addWrite(write: PendingWrite): void {
+    this.#states.get(write.shard)?.pending.push(write)
   }
 
   /** Later rounds may assume a write only if all writes before it were applied, so a failure breaks the shard until it has none in flight. */
-  endWrite(shard: ByteString, write: PendingWrite, isApplied: boolean): void {
-    this.#change(shard, (state) => {
-      // Replies can arrive out of order. An applied write implies that the writes which it follows were applied too.
-      const at = state.pending.indexOf(write)
-      if (at >= 0 && isApplied && write.sequence !== null) state.pending.splice(0, at + 1)
-      else if (at >= 0) state.pending.splice(at, 1)
-      // A round that is executing has assumed the failed write too.
-      state.isBroken ||= !isApplied
-    })
-  }
-
-  #change(shard: ByteString, change: (state: State) => unknown): void {
-    const state = this.#states.get(shard)
+  endWrite(write: PendingWrite, isApplied: boolean): void {
+    const state = this.#states.get(write.shard)
     if (state === undefined) return
-    change(state)
-    if (state.executing === null && state.pending.length === 0) this.#states.delete(shard)
+    // Replies can arrive out of order. An applied write implies that the writes which it follows were applied too.
+    const at = state.pending.indexOf(write)
+    if (at >= 0 && isApplied && write.sequence !== null) state.pending.splice(0, at + 1)
+    else if (at >= 0) state.pending.splice(at, 1)
+    // A round that is executing has assumed the failed write too.
+    state.isBroken ||= !isApplied
+    if (state.executing === null && state.pending.length === 0) this.#states.delete(write.shard)
   }
 }

@@ -90,7 +90,7 @@ type Loan = {
   resume: (() => void) | null
 }
 
-export class WorkingMemory implements MemoryLeases, ReplicationMemory {
+export class WorkingMemory implements MemoryLeases, ReplicationMemory, Ledger {
   /** Frees the caches and garbage of the search thread. Must not reject. */
   reclaimViews: (() => Promise<void>) | null = null
   readonly #sources: WorkingMemorySources
@@ -139,24 +139,20 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
   }
 
   open(costs: MemoryCosts): MemoryLease {
-    return new Account(this.#ledger, ++this.#lastNumber, costs)
+    return new Account(this, ++this.#lastNumber, costs)
   }
 
-  readonly #ledger: Ledger = {
-    hold: (account, part, bytes, bytesMin) => this.#hold(account, part, bytes, bytesMin),
-    offer: (account, part) => {
-      // All offers together take half of the memory, so that reads that wait for a load cannot starve it.
-      const unofferedBytes = this.#spareBytes() - this.#sharedBytes / 2
-      const bytes = this.#waits.length > 0 ? 0 : Math.max(0, Math.floor(unofferedBytes / 2))
-      this.#set(account, part, bytes)
-      return bytes
-    },
-    free: (account, part) => {
-      this.#addGarbage(account.bytesOf(part))
-      this.#set(account, part, 0)
-    },
-    lend: (account, reads) => this.#lend(account, reads),
-    release: (account) => this.#release(account),
+  offer(account: Account, part: unknown): number {
+    // All offers together take half of the memory, so that reads that wait for a load cannot starve it.
+    const unofferedBytes = this.#spareBytes() - this.#sharedBytes / 2
+    const bytes = this.#waits.length > 0 ? 0 : Math.max(0, Math.floor(unofferedBytes / 2))
+    this.#set(account, part, bytes)
+    return bytes
+  }
+
+  free(account: Account, part: unknown): void {
+    this.#addGarbage(account.bytesOf(part))
+    this.#set(account, part, 0)
   }
 
   /** Call periodically, so that `entryBytesMax` need not measure while memory is ample. */
@@ -294,7 +290,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     return this.measure()
   }
 
-  #hold(account: Account, part: unknown, bytes: number, bytesMin: number): Promise<void> | null {
+  hold(account: Account, part: unknown, bytes: number, bytesMin: number): Promise<void> | null {
     assert(bytesMin >= 0 && bytesMin <= bytes, 'the size of a lease is invalid')
     const growth = bytes - account.bytesOf(part)
     if (account.isReleased) return growth > 0 ? Promise.reject(storageError('cancelled')) : null
@@ -329,7 +325,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     if (growth < 0 && this.#waits.length > 0) this.#schedule(0)
   }
 
-  #release(account: Account): void {
+  release(account: Account): void {
     if (account.isReleased) return
     account.isReleased = true
     this.#accounts.delete(account)
@@ -348,7 +344,7 @@ export class WorkingMemory implements MemoryLeases, ReplicationMemory {
     this.#addGarbage(account.bytes)
   }
 
-  async #lend<Result>(lender: Account, reads: Promise<Result>): Promise<Result> {
+  async lend<Result>(lender: Account, reads: Promise<Result>): Promise<Result> {
     const loan: Loan = { lender, borrowers: new Set(), resume: null }
     this.#loans.add(loan)
     try {
