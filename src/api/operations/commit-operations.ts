@@ -84,7 +84,7 @@ export function commitOperations(context: OperationContext): CommitOperations {
         encodedValues: encodedBytes / VALUE_BYTES_MIN,
       }
       // Nothing before this line may await, or a later command would overtake a commit of keys.
-      const { results, placement } = await commit(context, caller, request, () => sizeOf(sent))
+      const { results, placement } = await commit(context, caller, request, context.bytes ?? sizeOf(sent))
       const answers = results.map((result, at) => answerOf(sent[at] as SentMember, result))
       return placement === undefined ? { answers } : { answers, placement }
     },
@@ -180,28 +180,21 @@ function commit(
   context: OperationContext,
   caller: ServiceClient,
   request: CommitRequest,
-  sizeOfFrame: () => number,
+  bytes: number,
 ): Promise<FrameResult> {
   const { keys, keyReservations } = context
   const { members } = request
   const isOrdered = members[0]?.kind === 'commit'
   if (isOrdered && keys.reserve !== undefined && members.every(({ rows }) => rows.length === 0))
     return keys.reserve(
-      (position) => caller.commit({ ...request, position: positionOf(position) }, sizeOfFrame),
-      sizeOfFrame(),
+      (position) => caller.commit({ ...request, position: positionOf(position) }, bytes),
+      bytes,
     )
   const priority = members.length === 1 ? members[0]?.priority : undefined
-  const reserved = keyReservations.isEmpty
-    ? null
-    : keyReservations.wait(
-        members.flatMap(({ commands }) => commands),
-        priority?.owner,
-        priority?.ticket,
-      )
-  const send = (): Promise<FrameResult> => caller.commit(request, sizeOfFrame)
+  const reserved = keyReservations.wait(members, priority?.owner, priority?.ticket)
   if (reserved !== null && !isOrdered && members.length > 1)
-    return caller.commit({ ...request, mustSplit: true }, sizeOfFrame)
-  const sent = reserved?.then(send) ?? send()
+    return caller.commit({ ...request, mustSplit: true }, bytes)
+  const sent = reserved?.then(() => caller.commit(request, bytes)) ?? caller.commit(request, bytes)
   return priority === undefined ? sent : reserveKeys(context, members[0] as MemberRequest, priority, sent)
 }
 

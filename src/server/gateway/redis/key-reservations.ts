@@ -49,14 +49,15 @@ export class KeyReservations {
     await this.#peers.callOthers('reserve', [owner, ticket, leaseMs, names])
   }
 
-  get isEmpty(): boolean {
-    return this.#owners.size === 0
-  }
-
   /** Waits for the present reservations of the written keys, or only for the earlier ones if `owner` passes its `own` ticket. Null if there are none. */
-  wait(commands: readonly Command[], owner = -1, own = Number.POSITIVE_INFINITY): Promise<unknown> | null {
-    if (this.isEmpty) return null
-    const written = commands
+  wait(
+    writers: readonly { readonly commands: readonly Command[] }[],
+    owner = -1,
+    own = Number.POSITIVE_INFINITY,
+  ): Promise<unknown> | null {
+    if (this.#owners.size === 0) return null
+    const written = writers
+      .flatMap(({ commands }) => commands)
       .filter(mayWrite)
       .flatMap(({ info, args, database }) => commandKeys(info, args).map((key) => nameOf(key, database)))
     const ends = [...this.#owners].flatMap(([other, { ticket, names, ended }]) =>
@@ -80,7 +81,7 @@ export class KeyReservations {
         return held.length === 0 && next.isIdle
       },
       add: (request, respond, waiterId) => {
-        const ready = this.wait(request.kind === 'command' ? [request] : request.commands)
+        const ready = this.wait([request.kind === 'command' ? { commands: [request] } : request])
         if (ready === null && held.length === 0) return next.add(request, respond, waiterId)
         held.push({ ready, submit: () => next.add(request, respond, waiterId) })
         if (held.length === 1) void drain()
