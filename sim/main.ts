@@ -4,7 +4,7 @@
  */
 import { parseArgs } from 'node:util'
 import { numberOption } from '../tools/number-option.ts'
-import { type CommitCounts, describeCommits } from './cluster/commit-watch.ts'
+import { type CommitCounts, describeCommits, NO_COMMITS } from './cluster/commit-watch.ts'
 import { runSeed } from './seeds/run-seed.ts'
 import type { PlanLimits } from './seeds/seed-plan.ts'
 import { parseSeedRange } from './seeds/seed-range.ts'
@@ -236,7 +236,7 @@ function summary(results: readonly SeedResult[], failed: number, realMs: number,
 }
 
 function commitSummary(results: readonly SeedResult[]): string {
-  const total: CommitCounts = { frames: 0, shared: 0, forwarded: 0, chained: 0, refused: 0 }
+  const total: CommitCounts = { ...NO_COMMITS }
   for (const { commits } of results)
     for (const name of Object.keys(total) as (keyof CommitCounts)[]) total[name] += commits[name]
   return `commit queues: ${describeCommits(total)}`

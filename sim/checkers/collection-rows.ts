@@ -23,6 +23,7 @@ import { INTEGRITY_TAG } from '../../test/support/integrity-workload.ts'
 import type { SimNode } from '../cluster/sim-node.ts'
 import { COUNTED_TABLE } from '../library/counters.ts'
 import { GUARDED_TAG } from '../library/guarded-writes.ts'
+import { TICKETS_TAG } from '../library/tickets.ts'
 import type { Held } from './engine-records.ts'
 
 const KEY_FIELD = FIRST_FIELD_ID
@@ -68,10 +69,10 @@ export function compareRecords(
 ): void {
   const stored = new Map<ByteString, string>()
   const existing = existingCollections([...groups.values()])
-  // The workloads of sharded tables, integrity rules and guarded writes have other schemas, and check their rows themselves.
+  // The workloads of sharded tables, integrity rules, guarded writes and tickets have other schemas, and check their rows themselves.
   const hasSerials = (shard: ByteString): boolean => {
     const name = existing.get(parseShardId(shard).collection) ?? ''
-    const isTagged = [INTEGRITY_TAG, GUARDED_TAG].some((tag) => name.startsWith(`${tag}_`))
+    const isTagged = [INTEGRITY_TAG, GUARDED_TAG, TICKETS_TAG].some((tag) => name.startsWith(`${tag}_`))
     return !isSharded(shard) && !isTagged && name !== COUNTED_TABLE
   }
   for (const { host, indexes } of nodes) {

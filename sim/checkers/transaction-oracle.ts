@@ -1,7 +1,7 @@
 /**
- * Checks transactions for strict serializability. Each one that writes also appends its number to a list, without reading it. The
- * list therefore holds the commit order, also of those with an unknown outcome, and adds no conflict that could hide an anomaly.
- * The oracle replays the list on a plain model, in which every statement must return what the application saw.
+ * Checks transactions for strict serializability. Each one that writes also adds its number to a queue, without reading it. The
+ * queue therefore holds the commit order, also of those with an unknown outcome, and adds no conflict that could hide an anomaly.
+ * The oracle replays the queue on a plain model, in which every statement must return what the application saw.
  */
 import assert from 'node:assert/strict'
 import { isDeepStrictEqual } from 'node:util'

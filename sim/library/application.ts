@@ -1,6 +1,7 @@
 /** A simulated application process that runs the real `connect()` client. Its connections are reset at random. */
 import type { Database } from '../../src/api/api.ts'
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
+import type { JobInfo } from '../../src/api/queue-types.ts'
 import { isErrorName } from '../../src/base/errors/error-catalogue.ts'
 import { sleep } from '../../src/env/clock.ts'
 import { randomHex } from '../../src/env/random.ts'
@@ -50,6 +51,15 @@ export function failureOf(error: unknown): Failure {
   if (code === 'outcomeUnknown') return 'unknown'
   if (REFUSALS.test(code) || (isErrorName(code) && code !== 'internalError')) return 'refused'
   throw new Error(`a call rejected with ${code}`, { cause: error })
+}
+
+export async function waitingJobs<Data = string>(
+  { queues }: Database,
+  name: string,
+): Promise<JobInfo<Data>[]> {
+  const jobs: JobInfo<Data>[] = []
+  for await (const job of queues.get<Data>(name).scan('waiting')) jobs.push(job as JobInfo<Data>)
+  return jobs
 }
 
 export class Application {

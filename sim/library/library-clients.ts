@@ -16,14 +16,23 @@ import { NameChanges } from './name-changes.ts'
 import { Pipelines } from './pipelines.ts'
 import { Revisions } from './revisions.ts'
 import { RowCallers } from './row-callers.ts'
-import { ShardedTables } from './sharded-tables.ts'
+import { ORDER_PROCEDURES, ShardedTables } from './sharded-tables.ts'
 import { SignUps } from './sign-ups.ts'
-import { TenantJobs } from './tenant-jobs.ts'
-import { Transactions } from './transactions.ts'
+import { TASK_PROCEDURES, TenantJobs } from './tenant-jobs.ts'
+import { TICKET_PROCEDURES, Tickets } from './tickets.ts'
+import { TRANSACTION_PROCEDURES, Transactions } from './transactions.ts'
 import { Upserts } from './upserts.ts'
 
 /** The time within which a healed cluster must end all calls and jobs. */
 export const LIBRARY_VERIFY_MS = 90_000
+
+/** The procedure module that the workloads need on every node. */
+export const LIBRARY_PROCEDURES: object = {
+  ...TRANSACTION_PROCEDURES,
+  ...TICKET_PROCEDURES,
+  ...ORDER_PROCEDURES,
+  ...TASK_PROCEDURES,
+}
 
 /** The number of checked results, by workload. */
 export type LibraryCounts = Readonly<Record<string, number>>
@@ -45,6 +54,7 @@ const FOCUSED = {
   upserts: (world: LibraryWorld) => ({ upserts: new Upserts(world), counters: new Counters(world) }),
   transactions: (world: LibraryWorld) => ({
     transactions: new Transactions(world),
+    tickets: new Tickets(world),
     signUps: new SignUps(world),
     guardedWrites: new GuardedWrites(world),
   }),

@@ -14,7 +14,13 @@ import { SlotOperator } from '../workloads/slot-operator.ts'
 import { createSimClock } from '../world/clock.ts'
 import { createSimRandom, type SimRandom } from '../world/random.ts'
 import { failOnUnhandledRejection } from '../world/unhandled-rejection.ts'
-import { type Focus, LIBRARY_VERIFY_MS, LibraryClients, type LibraryCounts } from './library-clients.ts'
+import {
+  type Focus,
+  LIBRARY_PROCEDURES,
+  LIBRARY_VERIFY_MS,
+  LibraryClients,
+  type LibraryCounts,
+} from './library-clients.ts'
 import { TENANT_BUCKETS } from './sharded-tables.ts'
 
 const QUIET_MS_MAX = 700
@@ -46,6 +52,7 @@ export async function runLibrary(
     node: { dataGroups: random.pick([1, 2, 2]), heartbeatMs: 100, electionTimeoutMs: 400, groupOptions },
     clock: { skewMsMax: random.pick([0, 100]), driftPerMillionMax: 50 },
     remembersFrames: false,
+    procedures: LIBRARY_PROCEDURES,
   })
   const { cluster, settle } = scenario
   return failOnUnhandledRejection(cluster.scheduler, async () => {

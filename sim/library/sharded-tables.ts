@@ -6,6 +6,9 @@
 import assert from 'node:assert/strict'
 import type { Database } from '../../src/api/api.ts'
 import { increment } from '../../src/api/increment.ts'
+import type { TypedCollection } from '../../src/api/schema-types.ts'
+import type { TransactionCollection } from '../../src/api/transaction-types.ts'
+import { procedure } from '../../src/library/procedures/procedure.ts'
 import { bucketOf } from '../../src/state/tables/columns/sharding.ts'
 import { Application, failureOf, type LibraryWorkload, type LibraryWorld } from './application.ts'
 import { rejectionOf } from './transactions.ts'
@@ -31,6 +34,7 @@ export const TENANTS: readonly string[] = TENANT_BUCKETS.flatMap((bucket) =>
 )
 
 type Order = { readonly tenant: string; readonly id: number; readonly writer: string; readonly total: number }
+type Orders = TransactionCollection<TypedCollection<typeof ORDERS, 'tenant'>>
 /** `unknown` also covers a write in flight. */
 type Presence = 'stored' | 'absent' | 'unknown'
 type Tenant = {
@@ -40,6 +44,12 @@ type Tenant = {
   /** The bounds of the counter. */
   totalMin: number
   totalMax: number
+}
+
+export const ORDER_PROCEDURES = {
+  addOrder: procedure({ tables: { [NAME]: ORDERS } }, (tx, { tenant, id }: Pick<Order, 'tenant' | 'id'>) =>
+    addOrder(tx.table(NAME), tenant, id),
+  ),
 }
 
 export class ShardedTables implements LibraryWorkload {
@@ -139,7 +149,7 @@ function rowOf(tenant: string, id: number): Order & { readonly vector: number[] 
 async function write(db: Database, { random }: Application, tenant: Tenant): Promise<void> {
   const { name, rows } = tenant
   const orders = db.tables.get(NAME, ORDERS)
-  const kind = random.pick(['insert', 'increment', 'atomic', 'transaction', 'delete'] as const)
+  const kind = random.pick(['insert', 'increment', 'atomic', 'transaction', 'procedure', 'delete'] as const)
   const id = kind === 'delete' ? random.below(rows.length) : rows.length
   if (kind === 'delete' && (id === COUNTER_ID || rows[id] !== 'stored')) return
   const [added, counter] = [[rowOf(name, id)], [{ tenant: name, id: COUNTER_ID }]]
@@ -149,14 +159,8 @@ async function write(db: Database, { random }: Application, tenant: Tenant): Pro
     delete: () => orders.delete([{ tenant: name, id }]),
     increment: () => orders.update(counter, changes),
     atomic: () => db.atomic().insertRows(orders, added).updateRows(orders, counter, changes).commit(),
-    transaction: () =>
-      db.transaction(async (tx) => {
-        const own = tx.table(orders)
-        const [row] = await own.get(counter)
-        assert(row?.writer === name, `a transaction did not find the counter of ${name}`)
-        await own.update(counter, { total: row.total + 1 })
-        await own.insert(added)
-      }),
+    transaction: () => db.transaction((tx) => addOrder(tx.table(orders), name, id)),
+    procedure: () => db.procedures.call('addOrder', { tenant: name, id }, { tenant: name }),
   }
   const step = kind === 'insert' || kind === 'delete' ? 0 : 1
   if (kind !== 'increment') rows[id] = 'unknown'
@@ -167,6 +171,14 @@ async function write(db: Database, { random }: Application, tenant: Tenant): Pro
   if (isApplied) tenant.totalMin += step
   else tenant.totalMax -= step
   if (kind !== 'increment') rows[id] = isApplied === (kind === 'delete') ? 'absent' : 'stored'
+}
+
+async function addOrder(orders: Orders, tenant: string, id: number): Promise<void> {
+  const counter = [{ tenant, id: COUNTER_ID }]
+  const [row] = await orders.get(counter)
+  assert(row?.writer === tenant, `a transaction did not find the counter of ${tenant}`)
+  await orders.update(counter, { total: row.total + 1 })
+  await orders.insert([rowOf(tenant, id)])
 }
 
 /** Every write is valid and covers one tenant, so only a fault may fail it. */

@@ -1,15 +1,17 @@
 /**
  * Tenants commit a sharded row together with its job, whose worker increments the row together with `complete()`. Both commits
  * also add an event to a queue without a worker, which therefore records every delivery. Workers pause for longer than their
- * leases, and for longer than the outbox keeps a receipt.
+ * leases, and for longer than the outbox keeps a receipt. A commit is an atomic commit, a transaction or a procedure call.
  */
 import assert from 'node:assert/strict'
 import type { Database } from '../../src/api/api.ts'
 import { increment } from '../../src/api/increment.ts'
-import type { Job, JobInfo } from '../../src/api/queue-types.ts'
+import type { Job } from '../../src/api/queue-types.ts'
+import type { Transaction } from '../../src/api/transaction-types.ts'
 import { sleep } from '../../src/env/clock.ts'
+import { procedure } from '../../src/library/procedures/procedure.ts'
 import { untilOutboxIsEmpty } from '../checkers/outbox-records.ts'
-import { Application, type LibraryWorkload, type LibraryWorld } from './application.ts'
+import { Application, type LibraryWorkload, type LibraryWorld, waitingJobs } from './application.ts'
 import { faultOf, TENANTS } from './sharded-tables.ts'
 
 const TABLE = 'tenant_tasks'
@@ -26,6 +28,18 @@ type Key = { readonly tenant: string; readonly id: number }
 type Outcome = Key & { readonly outcome: string; readonly eventId?: unknown }
 
 const eventOf = (kind: 'added' | 'ran', { tenant, id }: Key): string => `${kind} ${tenant}/${id}`
+
+/** The ways to commit that need no procedure module. */
+const PLAIN_FORMS = ['atomic', 'transaction'] as const
+const ALL_FORMS = [...PLAIN_FORMS, 'procedure'] as const
+type Form = (typeof ALL_FORMS)[number]
+type Completion = { readonly job: Job<unknown>; readonly key: Key }
+
+const DECLARED = { tables: { [TABLE]: TASKS }, queues: [WORK, EVENTS] }
+export const TASK_PROCEDURES = {
+  addTask: procedure(DECLARED, (tx, key: Key) => addIn(tx as unknown as Transaction, key)),
+  completeTask: procedure(DECLARED, (tx, task: Completion) => completeIn(tx as unknown as Transaction, task)),
+}
 
 export class TenantJobs implements LibraryWorkload {
   readonly #world: LibraryWorld
@@ -65,39 +79,52 @@ export class TenantJobs implements LibraryWorkload {
 
   async #run(): Promise<void> {
     const { leaseMs, stopping } = this.#world
-    for (const worker of this.#workers) await startTaskWorker(worker, leaseMs, () => !stopping.aborted)
+    for (const worker of this.#workers)
+      await startTaskWorker(worker, leaseMs, () => !stopping.aborted, ALL_FORMS)
     // Tenants share a handle, so that it can send their commits as a group.
     const loops = TENANTS.map((tenant, at) => {
       const producer = this.#producers[at % 2] as Application
       return producer.repeat(WRITE_PAUSE_MS_MAX, async () =>
-        this.#outcomes.push(await addTask(producer, { tenant, id: this.#nextId++ })),
+        this.#outcomes.push(await addTask(producer, { tenant, id: this.#nextId++ }, ALL_FORMS)),
       )
     })
     await Promise.all(loops)
   }
 }
 
-export async function addTask(application: Application, key: Key): Promise<Outcome> {
+export async function addTask(
+  application: Application,
+  key: Key,
+  forms: readonly Form[] = PLAIN_FORMS,
+): Promise<Outcome> {
   const db = await application.db
   const [rows, event] = [[{ ...key, runs: 0 }], eventOf('added', key)]
-  const commit = application.random.chance(0.5)
-    ? db.atomic().insertRows(TABLE, rows).enqueue(EVENTS, event).enqueue(WORK, key, JOB_OPTIONS).commit()
-    : db.transaction(async (tx) => {
-        await tx.table(TABLE).insert(rows)
-        tx.enqueue(EVENTS, event)
-        tx.enqueueBatch(WORK, [key], { final: null, ...JOB_OPTIONS })
-        return null
-      })
-  return commit.then(
-    (result) => ({ ...key, outcome: 'applied', eventId: result?.ok && result.replies[0] }),
+  const commits: Record<Form, () => Promise<unknown>> = {
+    atomic: async () => {
+      const commit = db.atomic().insertRows(TABLE, rows).enqueue(EVENTS, event)
+      const result = await commit.enqueue(WORK, key, JOB_OPTIONS).commit()
+      return result.ok && result.replies[0]
+    },
+    transaction: () => db.transaction((tx) => addIn(tx, key)),
+    procedure: () => db.procedures.call('addTask', key, { tenant: key.tenant }),
+  }
+  return commits[application.random.pick(forms)]().then(
+    (eventId) => ({ ...key, outcome: 'applied', eventId }),
     (error: Error) => ({ ...key, outcome: faultOf(error) }),
   )
+}
+
+async function addIn(tx: Transaction, key: Key): Promise<void> {
+  await tx.table(TABLE).insert([{ ...key, runs: 0 }])
+  tx.enqueue(EVENTS, eventOf('added', key))
+  tx.enqueueBatch(WORK, [key], { final: null, ...JOB_OPTIONS })
 }
 
 export async function startTaskWorker(
   worker: Application,
   leaseMs: number,
   mayPause = (): boolean => false,
+  forms: readonly Form[] = PLAIN_FORMS,
 ): Promise<void> {
   const { random } = worker
   const db = await worker.db
@@ -105,22 +132,25 @@ export async function startTaskWorker(
   const handle = async (job: Job<Key | null>): Promise<void> => {
     if (job.data === null) return
     if (mayPause() && random.chance(0.02)) await worker.pause(random.pick(WORKER_PAUSES_MS))
-    await completeTask(db, job, job.data, random.chance(0.5))
+    await completeTask(db, { job, key: job.data }, random.pick(forms))
   }
   db.queues
     .get<Key | null>(WORK)
     .work(handle, { concurrency: 8, leaseMs, backoffMs: () => 0, onError: () => {} })
 }
 
-function completeTask(db: Database, job: Job<unknown>, key: Key, isAtomic: boolean): Promise<unknown> {
-  const [changes, event] = [{ runs: increment(1) }, eventOf('ran', key)]
-  if (isAtomic)
-    return db.atomic().updateRows(TABLE, [key], changes).complete(job).enqueue(EVENTS, event).commit()
-  return db.transaction(async (tx) => {
-    await tx.table(TABLE).update([key], changes)
-    tx.enqueue(EVENTS, event)
-    tx.complete(job)
-  })
+function completeTask(db: Database, task: Completion, form: Form): Promise<unknown> {
+  const { job, key } = task
+  if (form === 'transaction') return db.transaction((tx) => completeIn(tx, task))
+  if (form === 'procedure') return db.procedures.call('completeTask', task, { tenant: key.tenant })
+  const commit = db.atomic().updateRows(TABLE, [key], { runs: increment(1) })
+  return commit.complete(job).enqueue(EVENTS, eventOf('ran', key)).commit()
+}
+
+async function completeIn(tx: Transaction, { job, key }: Completion): Promise<void> {
+  await tx.table(TABLE).update([key], { runs: increment(1) })
+  tx.enqueue(EVENTS, eventOf('ran', key))
+  tx.complete(job)
 }
 
 /** Waits for the workers and the outbox. Every row must then have had one job with one effect, and every job a row. */
@@ -147,10 +177,4 @@ export async function checkTasks(
     'the jobs differ from the commits',
   )
   return events
-}
-
-export async function waitingJobs({ queues }: Database, name: string): Promise<JobInfo<string>[]> {
-  const jobs: JobInfo<string>[] = []
-  for await (const job of queues.get<string>(name).scan('waiting')) jobs.push(job)
-  return jobs
 }

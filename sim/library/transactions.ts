@@ -1,7 +1,7 @@
 /**
- * Random transactions and atomic commits on a few rows of two collections, and on two keys (checkers/transaction-oracle.ts).
- * They start in bursts from several applications, so that they conflict at any pace. Some callbacks hang or omit an `await`, and
- * read-only transactions run beside them.
+ * Random transactions, atomic commits and procedure calls on a few rows of two collections, and on two keys
+ * (checkers/transaction-oracle.ts). They start in bursts from several applications, so that they conflict at any pace. Some callbacks
+ * hang or omit an `await`, and read-only transactions run beside them.
  */
 
 import assert from 'node:assert/strict'
@@ -10,6 +10,7 @@ import type { Database, Transaction as Handle, ReadOnlyTransaction } from '../..
 import { HoldfastError } from '../../src/api/holdfast-error.ts'
 import { increment } from '../../src/api/increment.ts'
 import { sleep } from '../../src/env/clock.ts'
+import { procedure } from '../../src/library/procedures/procedure.ts'
 import { toOperators } from '../../test/support/written-conditions.ts'
 import {
   checkTransactions,
@@ -20,9 +21,16 @@ import {
   type Transaction,
 } from '../checkers/transaction-oracle.ts'
 import type { SimRandom } from '../world/random.ts'
-import { Application, failureOf, type LibraryWorkload, type LibraryWorld } from './application.ts'
+import {
+  Application,
+  failureOf,
+  type LibraryWorkload,
+  type LibraryWorld,
+  waitingJobs,
+} from './application.ts'
 
 const TAG = 'transactions'
+/** A queue without a worker. A procedure can add a job, but cannot write a key. */
 const ORDER = `{${TAG}}order`
 const KEYS = [`{${TAG}}0`, `{${TAG}}1`]
 const TABLES = ['members_0', 'members_1']
@@ -37,6 +45,28 @@ const BURST = 6
 const PAUSE_MS_MAX = 200
 const ROLLBACK = new Error('the callback threw on purpose')
 const STUCK = new Error('the callback hangs on purpose')
+const THROWN_CODE = 'thrownOnPurpose'
+
+/** `number` is null for a call that only reads, and records no position in the commit order. */
+type Script = {
+  readonly statements: readonly Statement[]
+  readonly number: number | null
+  readonly throws: boolean
+}
+
+/** If the procedure throws, the message of its error has the results. */
+const runStatements = procedure(
+  { tables: Object.fromEntries(TABLES.map((name) => [name, MEMBERS])), queues: [ORDER] },
+  async (tx, { statements, number, throws }: Script) => {
+    const results: unknown[] = []
+    for (const statement of statements) results.push(await execute(tx as unknown as Handle, statement))
+    if (number !== null) tx.enqueue(ORDER, number)
+    if (throws) throw Object.assign(new Error(JSON.stringify(results)), { code: THROWN_CODE })
+    return results
+  },
+)
+
+export const TRANSACTION_PROCEDURES = { runStatements }
 
 export class Transactions implements LibraryWorkload {
   readonly #applications: readonly Application[]
@@ -65,7 +95,11 @@ export class Transactions implements LibraryWorkload {
       const run = () => this.#run(random.pick(this.#applications), draw())
       const report = () => this.#report(random.pick(this.#applications))
       const runs = Array.from({ length: BURST }, run)
-      return Promise.all([...runs, report(), Promise.race(runs).then(report)])
+      // The first two calls share a frame. They need one round trip, so only the third can follow a transaction of the burst.
+      const caller = random.pick(this.#applications)
+      const call = () => this.#call(caller, draw())
+      const calls = [call(), call(), Promise.race(runs).then(call)]
+      return Promise.all([...runs, ...calls, report(), Promise.race(runs).then(report)])
     }
     this.#done = created.then(() => first.repeat(PAUSE_MS_MAX, burst))
   }
@@ -74,15 +108,17 @@ export class Transactions implements LibraryWorkload {
     await this.#done
     const reader = this.#applications[0] as Application
     const db = await reader.db
+    const readOrder = async (): Promise<number[]> =>
+      (await waitingJobs<number>(db, ORDER)).map(({ data }) => data)
     const read = async () => ({
-      order: (await reader.readList(ORDER)).map(Number),
+      order: await readOrder(),
       tables: await Promise.all(TABLES.map((name) => db.tables.get(name, MEMBERS).query({ limit: 100 }))),
       keys: await Promise.all(KEYS.map(async (key) => Number(await db.keys.get(key)))),
     })
     for (;;) {
       const { order, ...stored } = await reader.retry(read)
       // A transaction with an unknown outcome may have committed between the reads.
-      if ((await reader.readList(ORDER)).length > order.length) continue
+      if ((await reader.retry(readOrder)).length > order.length) continue
       checkTransactions(this.#history, order, stored)
       for (const application of this.#applications) await checkNotBlocked(application, () => ++this.#serial)
       await Promise.all(this.#applications.map((application) => application.close()))
@@ -111,7 +147,7 @@ export class Transactions implements LibraryWorkload {
       const seen: unknown[] = []
       for (const statement of statements) seen.push(await execute(tx, statement))
       if (thinkMs > 0) await sleep(clock, random.next() * thinkMs)
-      if (!isReadOnly) tx.command('rpush', ORDER, number)
+      if (!isReadOnly) tx.enqueue(ORDER, number)
       results = seen
     }
     const callback = async (tx: Handle): Promise<void> => {
@@ -129,6 +165,24 @@ export class Transactions implements LibraryWorkload {
         error === ROLLBACK ? 'observed' : error === STUCK ? 'refused' : rejectionOf(error),
     )
     this.#history[number] = { statements, startedAt, endedAt: ++this.#time, outcome, results }
+  }
+
+  /** Runs the statements on rows as a procedure. */
+  async #call({ db: connecting, random }: Application, drawn: readonly Statement[]): Promise<void> {
+    const db = await connecting
+    const statements = drawn.filter((statement) => 'table' in statement)
+    const [number, startedAt] = [this.#started++, ++this.#time]
+    const isReadOnly = statements.every(isRead)
+    const script: Script = { statements, number: isReadOnly ? null : number, throws: random.chance(0.15) }
+    const ended = await db.procedures.call('runStatements', script).then(
+      (results) =>
+        ({ outcome: isReadOnly ? 'observed' : 'committed', results: results as unknown[] }) as const,
+      (error: Error & { readonly code?: string }) =>
+        error.code === THROWN_CODE
+          ? ({ outcome: 'observed', results: JSON.parse(error.message) as unknown[] } as const)
+          : { outcome: rejectionOf(error), results: null },
+    )
+    this.#history[number] = { statements, startedAt, endedAt: ++this.#time, ...ended }
   }
 
   /** One application reads rows and then writes them by ID, so its writes are staged and its commits form groups. */
@@ -262,7 +316,7 @@ async function execute(tx: Handle, statement: Statement): Promise<unknown> {
 
 async function commit(db: Database, statement: RowStatement, number: number): Promise<void> {
   const name = TABLES[statement.table] as string
-  const atomic = db.atomic().command('rpush', ORDER, number)
+  const atomic = db.atomic().enqueue(ORDER, number)
   if (statement.kind === 'insert')
     atomic.insertRows(name, [statement.row], { onConflict: statement.onConflict })
   else if (statement.kind === 'update')

@@ -26,7 +26,7 @@ import { REDIS_PORT, type SimNode } from '../cluster/sim-node.ts'
 import { interruptChains } from '../faults/chain-faults.ts'
 import type { FaultKind } from '../faults/fault-plan.ts'
 import { Nemesis } from '../faults/nemesis.ts'
-import { LIBRARY_VERIFY_MS, type LibraryClients } from '../library/library-clients.ts'
+import { LIBRARY_PROCEDURES, LIBRARY_VERIFY_MS, type LibraryClients } from '../library/library-clients.ts'
 import { movedBuckets, startSeedClients } from '../library/seed-clients.ts'
 import { createSimObjectStore, type SimObjectStore } from '../object-store/object-store.ts'
 import { AccessClients } from '../workloads/access-clients.ts'
@@ -129,6 +129,7 @@ export async function runSeed(seed: number, options: SeedOptions = {}): Promise<
     diskLatencyMs: (source, operation, host) => diskLatencyMs(plan, source, operation, host),
     engineLatencyMs: (source) => source.next() * plan.engineLatencyMsMax,
     hasIndexes: plan.collections !== null,
+    procedures: LIBRARY_PROCEDURES,
     remembersFrames: REPEATING_KINDS.some((kind) => plan.faults.weights.has(kind)),
     ...(options.onLine === undefined ? {} : { onLine: options.onLine }),
   })

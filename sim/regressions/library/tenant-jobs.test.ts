@@ -12,7 +12,7 @@ import { bucketOf } from '../../../src/state/tables/columns/sharding.ts'
 import { oldestMessageSeconds, stopAndCheckOutbox } from '../../checkers/outbox-records.ts'
 import { RedisClient } from '../../cluster/redis-client.ts'
 import { REDIS_PORT } from '../../cluster/sim-node.ts'
-import { waitingJobs } from '../../library/tenant-jobs.ts'
+import { waitingJobs } from '../../library/application.ts'
 import { createSimClock } from '../../world/clock.ts'
 import { type ConnectScenario, runConnected } from './connect-scenario.ts'
 
