@@ -13,6 +13,7 @@ import type { DirectedTest } from './mutant.ts'
 import { OUTBOX_TESTS } from './outbox.ts'
 import { PARTIAL_FAILURE_TESTS } from './partial-failures.ts'
 import { PEER_ACCESS_TESTS } from './peer-access.ts'
+import { PROCEDURE_TESTS } from './procedures.ts'
 import { QUORUM_LOSS_TESTS } from './quorum-loss.ts'
 import { REBUILD_TESTS } from './rebuilds.ts'
 import { RECOVERY_TESTS } from './recoveries.ts'
@@ -76,6 +77,7 @@ export const DIRECTED_TESTS: Readonly<Record<string, DirectedTest>> = {
   ...FILTER_TESTS,
   ...INTEGRITY_TESTS,
   ...OUTBOX_TESTS,
+  ...PROCEDURE_TESTS,
   ...QUEUE_TESTS,
   ...REBUILD_TESTS,
   ...RECOVERY_TESTS,

@@ -32,6 +32,7 @@ import type { Mutant } from './mutant.ts'
 import { OUTBOX_MUTANTS } from './outbox.ts'
 import { PARTIAL_FAILURE_MUTANTS } from './partial-failures.ts'
 import { PEER_ACCESS_MUTANTS } from './peer-access.ts'
+import { PROCEDURE_MUTANTS } from './procedures.ts'
 import { QUORUM_LOSS_MUTANTS } from './quorum-loss.ts'
 import { ELECTION_MUTANTS } from './raft-election.ts'
 import { MEMBERSHIP_MUTANTS } from './raft-membership.ts'
@@ -90,6 +91,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...UPSERT_MUTANTS,
   ...INTEGRITY_MUTANTS,
   ...TRANSACTION_MUTANTS,
+  ...PROCEDURE_MUTANTS,
   ...LIBRARY_MUTANTS,
   ...SCRIPTED_MUTANTS,
   ...EXECUTOR_MUTANTS,

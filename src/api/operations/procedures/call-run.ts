@@ -61,6 +61,7 @@ export class CallRun implements ProcedureRun, ProcedureSession {
   #state: 'running' | 'succeeded' | 'closed' = 'running'
   #result: ByteString | null = null
   #error: CallError | null = null
+  #hasThrown = false
   /** An exception of the node, or `NeedsKeys`. `execute` throws it, so that the procedure cannot catch it. */
   #interruption: { readonly error: unknown } | null = null
   readonly #deferred: Deferred[] = []
@@ -103,7 +104,8 @@ export class CallRun implements ProcedureRun, ProcedureSession {
     this.commands = []
     this.lateError = null
     rollBack(drafts, this.savepoint)
-    return error && { error }
+    // As after a failed commit, a worker must retry the jobs that the call would have completed. After a throw, the handler decides.
+    return error && (this.#hasThrown ? { error } : { error, completed })
   }
 
   release(): void {
@@ -243,6 +245,7 @@ export class CallRun implements ProcedureRun, ProcedureSession {
   #fail(thrown: unknown): void {
     const error = callErrorOf(thrown)
     if (indicatesBug(error)) this.#parts?.host.report(this.procedure, thrown)
+    this.#hasThrown ||= this.#error === null
     this.#error ??= error
   }
 

@@ -27,7 +27,7 @@ export type CallError = {
 
 /**
  * Usually the encoded result, which is empty for `undefined`. `completed` has the positions of the call's `jobs` that it has
- * completed.
+ * completed, or with an `error` would have completed.
  */
 export type CallAnswer =
   | ByteString
