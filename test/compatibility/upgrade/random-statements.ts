@@ -1,10 +1,11 @@
 /**
- * Draws the steps of same-statements.test.ts as plain data. A step has one correct outcome, whatever the order in which the node
+ * Draws the steps of same-statements.test.ts and procedure-model.test.ts as plain data. A step has one correct outcome, whatever the order in which the node
  * serves its concurrent callers and whichever IDs it generates.
  */
 import { IMPOSSIBLE_IDS } from '../../../sim/library/row-rounds.ts'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import { type Id, increment, type Row } from '../../../src/index.ts'
+import { generatedName } from './generated-ids.ts'
 import {
   fieldsOf,
   ILL_FORMED,
@@ -53,6 +54,8 @@ export type Step = {
   /** Whether each commit or transaction also increments a key. */
   readonly writesKey: boolean
   readonly callers: readonly (readonly Statement[])[]
+  /** For each caller, the value of the shard key that most of its statements on sharded tables have. */
+  readonly tenants: readonly string[]
 }
 
 /** What one caller may use of one table. */
@@ -99,9 +102,6 @@ const SORTABLE = /^(string|integer|bigint|number|boolean|date)\??$/
 const NUMERIC = /^(integer|bigint|number)\??$/
 const BULK_STEP_INTERVAL = 47
 
-/** Stands for the ID at `position` in the result of an insert. */
-export const generatedName = (statement: number, position: number): string => `#${statement}.${position}`
-
 export class StatementGenerator {
   readonly #random: SimRandom
   readonly #generated: string[] = []
@@ -124,6 +124,7 @@ export class StatementGenerator {
     )
     const tables = random.chance(0.4) ? [first, random.pick(others)] : [first]
     const scopes = Array.from({ length }, (_, caller) => this.#scopes(form, tables, caller))
+    const tenants = scopes.map(([own]) => shardValueOf(own as Scope))
     if (rows === 'hot') {
       const keys = this.#some(2, 3, () => this.#key(scopes[0]?.[0] as Scope))
       const update = this.#statement(first, 'update', [
@@ -132,7 +133,12 @@ export class StatementGenerator {
         { returning: ['n'] },
       ])
       const statements = run === 'calls' ? [update] : [this.#statement(first, 'get', [keys]), update]
-      return { form, writesKey: false, callers: scopes.map(() => statements) }
+      return {
+        form,
+        writesKey: false,
+        callers: scopes.map(() => statements),
+        tenants: tenants.map(() => tenants[0] as string),
+      }
     }
     const methods = run === 'commit' ? WRITES : run === 'readOnly' ? READS : METHODS
     const lengthMax = (run === 'commit' ? 2 : 4) * (length > 1 ? 1 : 2)
@@ -143,7 +149,7 @@ export class StatementGenerator {
     if (run !== 'commit' && run !== 'calls' && random.chance(0.7))
       for (const [caller, own] of scopes.entries())
         callers[caller]?.push(...own.map((scope) => this.#readBack(scope)))
-    return { form, writesKey: random.chance(isSharded ? 0.02 : 0.25), callers }
+    return { form, writesKey: random.chance(isSharded ? 0.02 : 0.25), callers, tenants }
   }
 
   /** Reads every row that a transaction may have written by key. */
@@ -208,7 +214,7 @@ export class StatementGenerator {
     ]
     // Release 0.12 runs the deletes by filter of a commit first, so the delete gets a commit of its own.
     const callers = form === 'atomic commit' ? [statements.slice(0, 2), statements.slice(2)] : [statements]
-    return { form, writesKey: false, callers }
+    return { form, writesKey: false, callers, tenants: callers.map(() => 'bulk') }
   }
 
   #statement(table: Table, method: Method, args: readonly unknown[]): Statement {
@@ -442,6 +448,10 @@ function deletesByConditionFirst(left: Statement, right: Statement): number {
 function omitRefusedNulls({ name }: Table, values: Row): void {
   for (const field of NULLS_TAKE_DEFAULT[name] ?? [])
     if (values[field] === null) Reflect.deleteProperty(values, field)
+}
+
+function shardValueOf({ table, ids, tenants }: Scope): string {
+  return String(table.options.shardBy === 'id' ? ids[0] : tenants[0])
 }
 
 function isOptional(table: Table, field: string): boolean {

@@ -11,10 +11,11 @@ import * as current from '../../../src/index.ts'
 import { numberOption } from '../../../tools/number-option.ts'
 import { importFromRelease, LATEST_RELEASE } from '../../../tools/previous-release.ts'
 import { temporaryDirectory } from '../../integration/holdfast-process.ts'
+import { createTables } from './create-tables.ts'
 import { urlOf } from './library-load.ts'
 import { FORMS, METHODS, StatementGenerator, type Step } from './random-statements.ts'
 import { Failure, type Outcome, StatementRunner } from './statement-runner.ts'
-import { createTables, SCHEMA_CHANGES, TABLES, type Table } from './statement-tables.ts'
+import { SCHEMA_CHANGES, TABLES, type Table } from './statement-tables.ts'
 import { createNodes } from './upgrade-cluster.ts'
 
 const DEFAULT_STEPS = 200

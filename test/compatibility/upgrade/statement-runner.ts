@@ -1,11 +1,10 @@
 /** Runs steps on one node, and returns outcomes that can be compared with another node's: errors as codes, generated IDs as names. */
 
 import { inspect } from 'node:util'
-import { isPlainObject } from '../../../src/api/arguments.ts'
-import { isIncrement } from '../../../src/api/increment.ts'
 import type { Collection, Database, Row, Transaction } from '../../../src/index.ts'
 import { withOperators } from '../../support/written-conditions.ts'
-import { FORMS, generatedName, type Statement, type Step } from './random-statements.ts'
+import { GeneratedIds } from './generated-ids.ts'
+import { FORMS, type Statement, type Step } from './random-statements.ts'
 import type { Table } from './statement-tables.ts'
 
 /** The result of each statement, and that of their commit. A failed commit or transaction has no `results`. */
@@ -27,7 +26,6 @@ export class Failure {
   }
 }
 
-const ABSENT_ID = -99
 const ROWS_MAX = 16_384
 
 const toFailure = (error: unknown): Failure => new Failure(error)
@@ -38,7 +36,7 @@ const handleOf = ({ tables }: Database, { table, isTyped }: Statement): Collecti
 const invoke = (target: object, method: string, args: readonly unknown[]): unknown =>
   Reflect.apply(Reflect.get(target, method) as () => unknown, target, args)
 
-function methodOf({ method, args }: Statement, suffix = ''): string {
+export function methodOf({ method, args }: Statement, suffix = ''): string {
   const hasCondition = (method === 'update' || method === 'delete') && !Array.isArray(args[0])
   return `${method}${hasCondition ? 'Many' : ''}${suffix}`
 }
@@ -57,8 +55,7 @@ async function inOrder(
 }
 
 export class StatementRunner {
-  readonly #nameById = new Map<unknown, string>()
-  readonly #idByName = new Map<string, unknown>()
+  readonly #ids = new GeneratedIds()
   readonly #hasOperators: boolean
 
   /** A statement has its conditions as data, which a `library` up to 0.12 takes as it is. */
@@ -104,7 +101,7 @@ export class StatementRunner {
 
   async rowsOf(db: Database, table: Table): Promise<Row[]> {
     const rows = await db.tables.get(table.name).query({ limit: ROWS_MAX })
-    return this.#renamed(table, rows, true) as Row[]
+    return table.options.id === 'auto' ? (this.#ids.rename(rows, true) as Row[]) : rows
   }
 
   async #call(handle: object, statement: Statement): Promise<unknown> {
@@ -129,33 +126,13 @@ export class StatementRunner {
   }
 
   #argumentsOf({ table, args }: Statement): readonly unknown[] {
-    const resolve = (value: unknown): unknown => {
-      if (Array.isArray(value)) return value.map(resolve)
-      if (isPlainObject(value) && !isIncrement(value))
-        return Object.fromEntries(Object.entries(value).map(([name, item]) => [name, resolve(item)]))
-      if (typeof value !== 'string' || !value.startsWith('#')) return value
-      const id = this.#idByName.get(value)
-      return this.#nameById.get(id) === value ? id : ABSENT_ID
-    }
-    const resolved = table.options.id === 'auto' ? args.map(resolve) : args
+    const resolved = table.options.id === 'auto' ? this.#ids.resolve(args) : args
     return this.#hasOperators ? resolved.map(withOperators) : resolved
   }
 
   #resultOf({ number, table, method }: Statement, result: unknown): unknown {
-    if (table.options.id === 'auto' && method === 'insert')
-      for (const [position, item] of (result as unknown[]).entries()) {
-        const id = isPlainObject(item) ? item['id'] : item
-        this.#nameById.set(id, generatedName(number, position))
-        this.#idByName.set(generatedName(number, position), id)
-      }
-    return this.#renamed(table, result, method === 'update' || method === 'delete')
-  }
-
-  #renamed(table: Table, result: unknown, isInIdOrder: boolean): unknown {
-    if (table.options.id !== 'auto' || typeof result === 'number') return result
-    const rename = (item: unknown): unknown =>
-      isPlainObject(item) ? { ...item, id: rename(item['id']) } : (this.#nameById.get(item) ?? item)
-    if (!Array.isArray(result)) return rename(result)
-    return isInIdOrder ? sorted(result.map(rename), (row) => String((row as Row)['id'])) : result.map(rename)
+    if (table.options.id !== 'auto') return result
+    if (method === 'insert') this.#ids.record(number, result)
+    return this.#ids.rename(result, method === 'update' || method === 'delete')
   }
 }

@@ -1,8 +1,6 @@
-/** The tables of same-statements.test.ts, their schema changes, and the values that their fields take. */
-import { DataType, MilvusClient } from '@zilliz/milvus2-sdk-node'
+/** The tables of the random statements, their schema changes, and the values that their fields take. */
 import { DATES, DOUBLES, IDS, LONGS } from '../../../sim/library/row-rounds.ts'
-import type { Collections, Database, Id } from '../../../src/index.ts'
-import { succeeded } from '../../integration/milvus-client.ts'
+import type { Collections, Id } from '../../../src/index.ts'
 
 type Schema = Readonly<Record<string, string>>
 
@@ -68,7 +66,7 @@ const SCALARS = { s: 'string?', i: 'integer?', big: 'bigint?', x: 'number?', fla
 const ARRAYS = { tags: 'string[]?', counts: 'integer[]?', scores: 'number[]?', bits: 'boolean[]?' }
 const MILVUS = { dimension: 2, schema: { int8: 'integer?', float: 'number?', s: 'string?', meta: 'json?' } }
 
-function table(name: string, options: Table['options'], origin: Table['origin'] = 'library'): Table {
+export function table(name: string, options: Table['options'], origin: Table['origin'] = 'library'): Table {
   const ids = { integer: INTEGER_IDS, string: STRINGS, auto: [-1, -2, -3, -4] }[options.id ?? 'integer']
   return { name, origin, ids, options: { ...options, schema: { ...COMMON, ...options.schema } } }
 }
@@ -161,39 +159,4 @@ export function fieldsOf({ options }: Table): Schema {
     ...('dimension' in options && { vector: 'optionalVector' in options ? 'vector?' : 'vector' }),
     ...('analyzer' in options && { text: 'string' }),
   }
-}
-
-export async function createTables(db: Database, milvusPort: number): Promise<void> {
-  const milvus = new MilvusClient({ address: `127.0.0.1:${milvusPort}` })
-  try {
-    for (const { name, origin, options } of TABLES)
-      if (origin === 'milvus') await createWithMilvus(milvus, name)
-      else await db.tables.create(name, origin === 'dynamic' ? {} : (options as object))
-  } finally {
-    await milvus.closeConnection()
-  }
-}
-
-async function createWithMilvus(milvus: MilvusClient, name: string): Promise<void> {
-  const target = { collection_name: name }
-  const hasPartitionKey = name === 'partition_key'
-  const fields = [
-    { name: 'id', data_type: DataType.Int64, is_primary_key: true },
-    { name: 'tenant', data_type: DataType.VarChar, max_length: 16, is_partition_key: hasPartitionKey },
-    { name: 'n', data_type: DataType.Int32 },
-    { name: 'int8', data_type: DataType.Int8, nullable: true },
-    { name: 'float', data_type: DataType.Float, nullable: true },
-    { name: 's', data_type: DataType.VarChar, max_length: 512, nullable: true, default_value: 'none' },
-    { name: 'vector', data_type: DataType.FloatVector, dim: 2 },
-  ]
-  await succeeded(milvus.createCollection({ ...target, fields, shards_num: 3, enable_dynamic_field: true }))
-  await succeeded(
-    milvus.createIndex({ ...target, field_name: 'vector', index_type: 'FLAT', metric_type: 'L2' }),
-  )
-  await succeeded(milvus.loadCollection(target))
-  if (hasPartitionKey) return
-  const partition = { ...target, partition_name: 'named' }
-  await succeeded(milvus.createPartition(partition))
-  const data = [0, 1, 2, 3, 4, 5].map((id) => ({ id, tenant: 'a', n: id, vector: [id, 1] }))
-  await succeeded(milvus.insert({ ...partition, data }))
 }

@@ -25,7 +25,7 @@ import { migrateAlone } from '../api/migrate-alone.ts'
 import { temporaryDirectory } from '../holdfast-process.ts'
 import { connectMilvus } from '../milvus-client.ts'
 import { type Constraint, type Link, Oracle, type Outcome, predicateOf, TABLES } from './integrity-oracle.ts'
-import { type Call, EMAILS, Statements } from './integrity-statements.ts'
+import { type Call, EMAILS, SCHEMA, Statements } from './integrity-statements.ts'
 import {
   addressOf,
   type Clients,
@@ -38,15 +38,6 @@ import {
 const FIRST_SEED = Number(process.env['SEED'] ?? 1)
 const SEEDS = Number(process.env['SEEDS'] ?? 2)
 const STEPS = Number(process.env['STEPS'] ?? 300)
-const SCHEMA = {
-  tenant: 'string',
-  email: 'string?',
-  state: 'string',
-  gone: 'integer?',
-  code: 'integer?',
-  left: 'integer?',
-  right: 'integer?',
-} as const
 /** The writers that know the former name of a renamed field. */
 const HANDLE_WRITERS: readonly WriterName[] = ['handle', 'handle', 'transaction', 'commit']
 const FAST_WRITERS: readonly WriterName[] = [...HANDLE_WRITERS, 'name', 'transactionByName', 'milvus', 'rest']

@@ -1,4 +1,4 @@
-/** Draws the statements of integrity-model.test.ts, each as a call of a table and as SQL. */
+/** Draws statements on tables with unique constraints and references, each as a call of a table and as SQL. */
 import assert from 'node:assert/strict'
 import type { SimRandom } from '../../../sim/world/random.ts'
 import { gte, increment, isNull, type Row } from '../../../src/index.ts'
@@ -23,6 +23,15 @@ export const EMAILS = [
   `${'x'.repeat(300)}a`,
   `${'X'.repeat(300)}b`,
 ]
+export const SCHEMA = {
+  tenant: 'string',
+  email: 'string?',
+  state: 'string',
+  gone: 'integer?',
+  code: 'integer?',
+  left: 'integer?',
+  right: 'integer?',
+} as const
 const COLUMNS = ['id', 'email', 'state', 'gone', 'code', 'left', 'right']
 
 export type Call = {
@@ -39,14 +48,17 @@ export type Call = {
   readonly resultOf: (result: unknown) => unknown
 }
 
+/** The rules and the present rows of the tables. */
+type Known = Pick<Oracle, 'links' | 'rowsOf' | 'constraintsOf'>
+
 /** The statements of one tenant. */
 export class Statements {
   readonly tenant: string
   readonly #random: SimRandom
-  readonly #oracle: Oracle
+  readonly #oracle: Known
   readonly #isSharded: boolean
 
-  constructor(random: SimRandom, oracle: Oracle, tenant: string, isSharded: boolean) {
+  constructor(random: SimRandom, oracle: Known, tenant: string, isSharded: boolean) {
     this.tenant = tenant
     this.#random = random
     this.#oracle = oracle

@@ -8,13 +8,38 @@ import type { Row } from '../../../src/index.ts'
 
 export const NAMES = ['small', 'medium', 'large'] as const
 export const SCHEMA = { tenant: 'string', ref: 'integer?', kind: 'integer?', score: 'integer' } as const
-export const LINK_TABLE = 'medium'
+const LINK_TABLE = 'medium'
 /** Each of its rows has the vector [id, 0]. */
 export const SEARCHED_TABLE = 'medium'
 
 export type Name = (typeof NAMES)[number]
 /** In SQL, the table at nesting level N has the alias tN. */
 export type Clause = { readonly options: Row; readonly sql: string }
+
+export const tableNameOf = (name: Name, isSharded: boolean): string => (isSharded ? `sharded_${name}` : name)
+
+export function optionsOf(name: Name, isSharded: boolean): object {
+  return {
+    schema: SCHEMA,
+    indexes: [[...(isSharded ? ['tenant'] : []), 'ref', 'score']],
+    ...(isSharded && { shardBy: 'tenant' }),
+    ...(name === SEARCHED_TABLE && { dimension: 2, metric: 'L2' }),
+  }
+}
+
+/** The relations that the clauses use, by the name of each table. */
+export function relationsOf(isSharded: boolean): Row {
+  const key = (field: string): string[] => (isSharded ? ['tenant', field] : [field])
+  const through = { table: tableNameOf(LINK_TABLE, isSharded), from: key('ref'), to: key('score') }
+  const relations: Row = {}
+  for (const name of NAMES) {
+    const table = tableNameOf(name, isSharded)
+    relations[`${name}Parent`] = { one: table, from: key('ref'), to: key('id') }
+    relations[`${name}Children`] = { many: table, from: key('id'), to: key('ref') }
+    relations[`${name}Linked`] = { many: table, from: key('id'), to: key('id'), through }
+  }
+  return Object.fromEntries(NAMES.map((name) => [tableNameOf(name, isSharded), relations]))
+}
 
 export class RandomClauses {
   readonly #random: SimRandom

@@ -5,7 +5,16 @@ import { DatabaseSync } from 'node:sqlite'
 import { createSimRandom, type SimRandom } from '../../../sim/world/random.ts'
 import type { Collection, Database, Row, Transaction } from '../../../src/index.ts'
 import { withOperators } from '../../support/written-conditions.ts'
-import { LINK_TABLE, NAMES, type Name, RandomClauses, SCHEMA, SEARCHED_TABLE } from './relation-clauses.ts'
+import {
+  NAMES,
+  type Name,
+  optionsOf,
+  RandomClauses,
+  relationsOf,
+  SCHEMA,
+  SEARCHED_TABLE,
+  tableNameOf,
+} from './relation-clauses.ts'
 
 export type ModelOptions = {
   readonly seed: number
@@ -42,26 +51,20 @@ export class RelationModel implements Disposable {
   async load(): Promise<void> {
     const { isSharded } = this.#options
     const handles: Record<string, { name: string }> = {}
-    const relations: Row = {}
-    const key = (field: string): string[] => (isSharded ? ['tenant', field] : [field])
     for (const name of NAMES) {
-      const table = await this.#db.tables.create(isSharded ? `sharded_${name}` : name, {
-        schema: SCHEMA,
-        indexes: [[...key('ref'), 'score']],
-        ...(isSharded && { shardBy: 'tenant' }),
-        ...(name === SEARCHED_TABLE && { dimension: 2, metric: 'L2' }),
-      } as {})
+      const table = await this.#db.tables.create(
+        tableNameOf(name, isSharded),
+        optionsOf(name, isSharded) as {},
+      )
       this.#sqlite.exec(`CREATE TABLE ${name} (id INT, tenant TEXT, ref INT, kind INT, score INT, PRIMARY KEY (id, tenant));
         CREATE INDEX ${name}_ref ON ${name} (ref, tenant)`)
       await this.#insert(name, table, this.#drawRows(name))
-      handles[name] = table
-      const through = { table: LINK_TABLE, from: key('ref'), to: key('score') }
-      relations[`${name}Parent`] = { one: name, from: key('ref'), to: key('id') }
-      relations[`${name}Children`] = { many: name, from: key('id'), to: key('ref') }
-      relations[`${name}Linked`] = { many: name, from: key('id'), to: key('id'), through }
+      handles[table.name] = table
     }
-    const declared = Object.fromEntries(NAMES.map((name) => [name, relations]))
-    this.#tables = this.#db.tables.relate(handles, declared as never) as never
+    const related: Row = this.#db.tables.relate(handles, relationsOf(isSharded) as never)
+    this.#tables = Object.fromEntries(
+      NAMES.map((name) => [name, related[tableNameOf(name, isSharded)]]),
+    ) as never
   }
 
   /** Compares a count and a query, alone or in a transaction. Outside one, it also compares two pages. */
