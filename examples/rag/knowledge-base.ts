@@ -1,14 +1,15 @@
 /**
  * The documents of all users, and the pipeline that makes them searchable.
  *
- * A document has a row, a row with its original text, and a row and a job for each chunk. One transaction writes all of them,
+ * A document has a row, a row with its original text, and a row and a job for each chunk. One procedure writes all of them,
  * so a crash never leaves a document half replaced or without its jobs.
  */
 import { randomUUID } from 'node:crypto'
 import { type Database, increment, type Job, type Queue, type QueueWorker, type RowOf } from 'holdfast'
 import { splitChunks } from './chunks.ts'
 import { highlight, type Span } from './highlight.ts'
-import { countWords, type DOCUMENTS, migrationsOf, type Tables, tablesOf } from './schema.ts'
+import type * as procedures from './procedures.ts'
+import { countWords, type DOCUMENTS, EMBED_QUEUE, migrationsOf, type Tables, tablesOf } from './schema.ts'
 
 export type Models = {
   readonly embed: (text: string) => Promise<Float32Array>
@@ -38,10 +39,9 @@ export class InvalidInput extends Error {}
 
 export class KnowledgeBase {
   readonly jobs: Queue<Step>
-  readonly #db: Database
+  readonly #db: Database<typeof procedures>
   readonly #documents: Tables['documents']
   readonly #chunks: Tables['chunks']
-  readonly #originals: Tables['originals']
   readonly #models: Models
 
   static async create(db: Database, models: Models): Promise<KnowledgeBase> {
@@ -50,34 +50,24 @@ export class KnowledgeBase {
   }
 
   constructor(db: Database, models: Models) {
-    this.jobs = db.queues.get<Step>('{rag}:embed')
+    this.jobs = db.queues.get<Step>(EMBED_QUEUE)
     this.#db = db
-    const { documents, chunks, originals } = tablesOf(db)
+    const { documents, chunks } = tablesOf(db)
     this.#documents = documents
     this.#chunks = chunks
-    this.#originals = originals
     this.#models = models
   }
 
   /** Replaces the owner's document of this name, so an upload is safe to repeat. Resolves with the new document's ID. */
   async upload(owner: string, name: string, original: string): Promise<string> {
     if (name.length > NAME_CHARS_MAX) throw new InvalidInput('The file name is too long.')
-    const id = randomUUID()
-    const rows = splitChunks(original).map((text, at) => ({ id: `${id}#${at}`, owner, name, text }))
-    if (rows.length === 0) throw new InvalidInput('The file has no text.')
-    if (rows.length > CHUNKS_MAX) throw new InvalidInput(`The file has more than ${CHUNKS_MAX} passages.`)
-    const words = countWords(original)
-    const steps = rows.map((row) => ({ owner, document: id, chunk: row.id }))
-    await this.#db.transaction(async (tx) => {
-      await tx.table(this.#documents).deleteMany({ where: { owner, name } })
-      await tx
-        .table(this.#documents)
-        .insert([{ id, owner, name, words, status: 'embedding', chunks: rows.length, embedded: 0 }])
-      await tx.table(this.#chunks).insert(rows)
-      await tx.table(this.#originals).insert([{ owner, id, text: original }])
-      // Groups take turns, so one user's large upload does not delay the others.
-      tx.enqueueBatch(this.jobs, steps, { final: { owner, document: id }, group: owner, maxAttempts: 5 })
-    })
+    // Other writes wait while a procedure runs, so the text is split and counted before the call.
+    const chunks = splitChunks(original)
+    if (chunks.length === 0) throw new InvalidInput('The file has no text.')
+    if (chunks.length > CHUNKS_MAX) throw new InvalidInput(`The file has more than ${CHUNKS_MAX} passages.`)
+    const [id, words] = [randomUUID(), countWords(original)]
+    const upload = { id, owner, name, words, original, chunks }
+    await this.#db.procedures.call('replaceDocument', upload, { tenant: owner })
     return id
   }
 

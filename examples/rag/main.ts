@@ -22,10 +22,11 @@ const { values: flags } = parseArgs({
   },
 })
 
-// The only code that differs between one process and a cluster.
+// The only code that differs between one process and a cluster, whose nodes get the module with `--procedures`.
+const procedures = new URL('./procedures.ts', import.meta.url)
 const openDatabase = (maxWaitMs?: number) =>
   flags.url === undefined
-    ? open({ dataDir: flags['data-dir'], settings: { 'max-read-time': '30s' }, maxWaitMs })
+    ? open({ dataDir: flags['data-dir'], procedures, settings: { 'max-read-time': '30s' }, maxWaitMs })
     : connect(flags.url, { maxWaitMs })
 
 // During a traffic spike, requests are refused and jobs wait.

@@ -26,6 +26,8 @@ export const CHUNKS = { ...CHUNKS_V1, ...BY_OWNER } as const
 /** An original has a row of its own, because every job rewrites the row of its document. */
 export const ORIGINALS = { ...BY_OWNER, schema: { owner: 'string', text: 'string' } } as const
 
+export const EMBED_QUEUE = '{rag}:embed'
+
 export type Tables = ReturnType<typeof tablesOf>
 
 export function tablesOf(db: Database) {

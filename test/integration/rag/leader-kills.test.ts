@@ -1,6 +1,7 @@
 /** The example application on three nodes whose leader is killed, with a cheap stand-in for its models. */
 import assert from 'node:assert/strict'
 import { createHash } from 'node:crypto'
+import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { splitChunks } from '../../../examples/rag/chunks.ts'
@@ -9,6 +10,7 @@ import { CHUNKS } from '../../../examples/rag/schema.ts'
 import { connect, type Database } from '../../../src/index.ts'
 import { startCluster } from '../../faults/nemesis/real-cluster.ts'
 
+const PROCEDURES = join(import.meta.dirname, '../../../examples/rag/procedures.ts')
 const OWNER = 'sales'
 const KILLS = 5
 const DOCUMENTS = ['a', 'b', 'c', 'd']
@@ -37,7 +39,7 @@ function textOf(serial: number): string {
 }
 
 test('the rows and jobs of every document stay consistent through five leader kills', async (t) => {
-  const cluster = await startCluster({ nodes: 3 })
+  const cluster = await startCluster({ nodes: 3, flags: [`--procedures=${PROCEDURES}`] })
   t.after(() => cluster.destroy())
   const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
   const handles = await Promise.all(Array.from({ length: APPLICATIONS }, () => connect(url)))
@@ -46,7 +48,7 @@ test('the rows and jobs of every document stay consistent through five leader ki
   let [serial, isWriting, hasWritten] = [0, true, false]
   const write = async (base: KnowledgeBase): Promise<void> => {
     while (isWriting) {
-      // Writers often pick the same document, so some commits conflict.
+      // Writers often pick the same document, so their uploads replace each other.
       const [document, text] = [DOCUMENTS[(++serial >> 1) % DOCUMENTS.length] as string, textOf(serial)]
       texts.set(await base.upload(OWNER, document, text), text)
       // Lets the workers keep up.

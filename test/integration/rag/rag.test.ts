@@ -184,7 +184,8 @@ test('a new user adds the samples, and each suggested question finds its answer'
 })
 
 test('the same application runs on three nodes, through the loss of their leader', async (t) => {
-  const cluster = await startCluster({ nodes: 3 })
+  const flags = [`--procedures=${join(SHELL.cwd, 'rag/procedures.ts')}`]
+  const cluster = await startCluster({ nodes: 3, flags })
   t.after(() => cluster.destroy())
   const url = `holdfast://${cluster.endpoints.map(({ host, port }) => `${host}:${port}`).join()}`
   const application = await startApplication(t, ['--port', '0', '--url', url], SHELL)
