@@ -226,6 +226,13 @@ scenario('a failed job command fails only its own call', async ({ db, balances }
   assert.deepEqual(await balances(), [11, 10])
 })
 
+scenario('an argument with too many values fails only its own call', async ({ db }) => {
+  const calls = [Array.from({ length: 2 ** 19 }, () => []), 1].map((value) =>
+    db.procedures.call('echo', value),
+  )
+  assert.deepEqual(await outcomes(calls), ['parameterInvalid', 1])
+})
+
 scenario('a signal drops a call that has not been sent', async ({ db, balances }) => {
   const controller = new AbortController()
   const calls = [db.procedures.call('echo', 1, { signal: controller.signal }), db.procedures.call('echo', 2)]

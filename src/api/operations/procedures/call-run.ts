@@ -39,6 +39,8 @@ import { CallStatements } from './call-statements.ts'
 
 const CALL_MS_MAX = 5_000
 const RESULT_BYTES_MAX = 16 * 1024 * 1024
+/** One byte can describe an object, so without a budget a caller could force a restart of the thread with its argument alone. */
+const ARGUMENT_BUDGET = 2 ** 21
 const LIMITS_HINT = 'Nothing was written. See the limits in docs/guide/procedures.md.'
 
 type Deferred = PromiseWithResolvers<unknown> & { readonly task: Task<unknown> }
@@ -193,10 +195,18 @@ export class CallRun implements ProcedureRun, ProcedureSession {
 
   async #callFunction(): Promise<void> {
     try {
-      const result = await (this.#granted as Granted).code.run(this, decodeByteString(this.argument))
+      const result = await (this.#granted as Granted).code.run(this, this.#decodeArgument())
       if (this.#state === 'running') this.#keepResult(result)
     } catch (error) {
       if (this.#state === 'running') this.#fail(error)
+    }
+  }
+
+  #decodeArgument(): unknown {
+    try {
+      return decodeByteString(this.argument, ARGUMENT_BUDGET)
+    } catch (error) {
+      throw this.#errorOf(fieldsOf(error))
     }
   }
 
