@@ -47,11 +47,11 @@ export function writeRows(rows: Rows, target: Uint8Array, start: number, end: nu
   setU32(target, start, rows.count)
   setU32(target, start + 4, rows.columns.size)
   let at = start + ROWS_HEADER_BYTES
-  for (const [field, column] of rows.columns) {
+  rows.columns.forEach((column, field) => {
     if (column.length !== rows.count) assert.fail('all columns must have the same length')
     setU32(target, at, field)
     at = writeColumn(column, target, at + FIELD_HEADER_BYTES)
-  }
+  })
   assert(at === end && at <= target.length)
 }
 

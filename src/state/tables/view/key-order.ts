@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict'
 import type { Column } from '../columns/column.ts'
 import { consecutiveRows } from '../columns/gather-rows.ts'
+import { firstRows } from '../filter/row-order.ts'
 import { compareBytes } from '../filter/text-tests.ts'
 
 /** Negative if the left key comes first. */
@@ -33,17 +34,7 @@ export function compareKeysOf(left: Column, leftRow: number, right: Column, righ
 /** The rows with the `limit` lowest keys, ascending. Avoids a full sort if the limit is small. */
 export function lowestKeys(keys: Column, limit: number): Uint32Array {
   if (keys.length <= 4 * limit) return orderOfKeys(keys).subarray(0, limit)
-  const compare = (left: number, right: number): number => compareKeys(keys, left, right)
-  let lowest: number[] = []
-  let highest = -1
-  for (let row = 0; row < keys.length; row++) {
-    if (highest >= 0 && compare(row, highest) >= 0) continue
-    lowest.push(row)
-    if (lowest.length < 2 * limit) continue
-    lowest = lowest.sort(compare).slice(0, limit)
-    highest = lowest[limit - 1] as number
-  }
-  return Uint32Array.from(lowest.sort(compare).slice(0, limit))
+  return firstRows(keys.length, limit, (left, right) => compareKeys(keys, left, right))
 }
 
 function orderOfKeys(keys: Column): Uint32Array {
