@@ -147,7 +147,8 @@ export function blockOfCells(
 }
 
 function cellsOfVersions(rows: readonly RowVersion[], field: Field): Cell[] {
-  const cells = new Array<Cell>(rows.length)
-  for (let at = 0; at < rows.length; at++) cells[at] = (rows[at] as RowVersion).cell(field)
+  if (rows.length === 1) return [(rows[0] as RowVersion).cell(field)]
+  const cells: Cell[] = []
+  for (const row of rows) cells.push(row.cell(field))
   return cells
 }

@@ -126,7 +126,9 @@ function offsetsOf(cells: readonly Cell[]): Int32Array {
 export function valuesBytes(values: Values): number {
   if (!Array.isArray(values)) return columnBytes(values)
   let total = 0
-  for (let row = 0, bytes = 0; row < values.length; row++) {
+  // V8 may change the array's element kind in the loop. Reading its length there can then deoptimize this function again and again.
+  const { length } = values
+  for (let row = 0, bytes = 0; row < length; row++) {
     const cell = values[row] as Cell
     // An update gives many rows the same value, which is measured once.
     if (row > 0 && cell === values[row - 1]) total += bytes
