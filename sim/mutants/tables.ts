@@ -176,8 +176,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/tables/commits/commit-frame.ts',
-        'catalog.readNow()',
-        'catalog.known.collections.some(({ name }) => name === loneWriteOf(this.request.members)?.name) ? catalog.known : catalog.readNow()',
+        'await call.catalog.read()',
+        'call.catalog.known.collections.some(({ name }) => name === loneWriteOf(members)?.name) ? call.catalog.known : await call.catalog.read()',
       ),
     ],
   },

@@ -258,7 +258,6 @@ test('a commit is not split if its alias switches while it reads the catalog', (
     await db
       .atomic()
       .upsertRows('live', [{ id: 1 }])
-      // Changes that need the same privilege share a lookup.
       .insertRows('live', [{ id: 2 }])
       .commit()
     assert.deepEqual([await old.count(), await next.count()], [0, 2])

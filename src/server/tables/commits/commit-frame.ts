@@ -137,20 +137,14 @@ class Committer {
   }
 
   /** Every attempt resolves the tables and checks the grants again. Returns null if another attempt must follow. */
-  attempt(sending: Sending): Promise<Attempted | null> {
-    const { catalog } = this.#call
-    const current = this.request.members.some(({ rows }) => rows.length > 0)
-      ? catalog.readNow()
-      : catalog.known
-    return current === null
-      ? catalog.read().then((read) => this.#route(read, sending))
-      : this.#route(current, sending)
-  }
-
-  #route(catalog: Tables, sending: Sending): Promise<Attempted | null> {
+  async attempt(sending: Sending): Promise<Attempted | null> {
+    const call = this.#call
     const { members, decode } = this.request
+    const catalog = members.some(({ rows }) => rows.length > 0)
+      ? await call.catalog.read()
+      : call.catalog.known
     const routed =
-      decode !== undefined && this.#isFirstAttempt ? routeByHeaders(this.#call, catalog, members) : null
+      decode !== undefined && this.#isFirstAttempt ? routeByHeaders(call, catalog, members) : null
     this.#isFirstAttempt = false
     if (routed !== null) return this.#run(routed, catalog.version, sending)
     if (decode !== undefined) {

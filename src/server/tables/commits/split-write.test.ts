@@ -263,7 +263,7 @@ function writerOn({ ask }: Pick<ShardRouter, 'ask'>, { isDropped = false } = {})
       clock,
       router,
       random: createSimRandom(1),
-      catalog: { known, read, readNow: () => null, allocateIds: async () => firstKey },
+      catalog: { known, read, allocateIds: async () => firstKey },
       feeds: { feedOf: () => null },
       clusterVersion: () => 1,
       workingMemory: UNLIMITED_LEASES,
