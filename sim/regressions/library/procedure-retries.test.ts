@@ -106,13 +106,13 @@ scenario('a call that throws is rolled back between the calls of its frame', asy
 })
 
 scenario('a result above the stored size is lost alone, and its call applies once', async (bank) => {
-  const { call } = bank.db.procedures
+  const own = bank.db.procedures
   // The limit includes the few bytes that encode the type and length.
   const fitting = STORED_BYTES_MAX - 16
   bank.loseReply()
-  assert.equal((await call('buyText', fitting)).length, fitting)
+  assert.equal((await own.call('buyText', fitting)).length, fitting)
   bank.loseReply()
-  const calls = [call('withdraw', 1), call('buyText', STORED_BYTES_MAX + 1), call('withdraw', 1)]
+  const calls = [own.call('withdraw', 1), own.call('buyText', STORED_BYTES_MAX + 1), own.call('withdraw', 1)]
   assert.deepEqual(await Promise.all(calls.map((one) => one.catch(codeOf))), [8, 'outcomeUnknown', 6])
   await assert.rejects(calls[1] as Promise<unknown>, { message: /the call was applied/ })
   assert.equal(await bank.balance(), 6)

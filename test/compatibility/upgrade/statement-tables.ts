@@ -21,7 +21,7 @@ export type Table = {
 
 const INTEGER_IDS = [...IDS, 2, 3, 4, 5]
 /** U+FF5E sorts before an astral character in UTF-8, and after it in UTF-16. */
-const STRINGS = ['', 'a', 'A', 'ab', 'a\0', '1', 'é', '日本', '～', '😀', '\ufffd', `"%_\\'`]
+export const STRINGS = ['', 'a', 'A', 'ab', 'a\0', '1', 'é', '日本', '～', '😀', '\ufffd', `"%_\\'`]
 /** Each shares its encoding with another value, or has none. */
 export const ILL_FORMED = ['\ud800', 'a\udc00']
 /** Views keep values of 512 bytes or more in files. */

@@ -19,7 +19,7 @@ import { ModelNode, type Outcome } from './procedure-model/model-node.ts'
 import { procedureNameOf } from './procedure-model/model-tables.ts'
 import { fromData, isFailure } from './procedure-model/run-function.ts'
 
-const DEFAULT_STEPS = 160
+const DEFAULT_STEPS = 150
 const SEED = numberOption('SEED', process.env['SEED'] ?? '1')
 const STEPS = numberOption('STEPS', process.env['STEPS'] ?? String(DEFAULT_STEPS))
 /** Such a run continues after its steps until it has exercised everything, and fails if that takes this many more. */
@@ -107,7 +107,8 @@ test(`random functions have the same effects as procedures and as transactions (
   const covered = new Map<string, number>()
   const uncovered = (): string[] => REQUIRED.filter((name) => !covered.has(name))
   const lastStep = (): number => (MUST_COVER && uncovered().length > 0 ? STEPS + EXTRA_STEPS_MAX : STEPS)
-  for (let step = 1; step <= lastStep(); step++) {
+  let step = 0
+  while (step++ < lastStep()) {
     const change = SCHEMA_CHANGES[step / SCHEMA_CHANGE_INTERVAL - 1]
     if (change !== undefined) await onBoth(({ db }) => change.apply(db.tables))
     const functions = generator.frame()
@@ -142,6 +143,8 @@ test(`random functions have the same effects as procedures and as transactions (
     for (const name of names) covered.set(name, (covered.get(name) ?? 0) + 1)
     for (const [table, rows] of after) stored.set(table, rows)
   }
-  t.diagnostic(inspect(Object.fromEntries(covered), { sorted: true, breakLength: Infinity }))
+  t.diagnostic(
+    `${step - 1} steps: ${inspect(Object.fromEntries(covered), { sorted: true, breakLength: Infinity })}`,
+  )
   if (MUST_COVER) assert.deepEqual(uncovered(), [])
 })

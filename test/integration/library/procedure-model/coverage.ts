@@ -98,8 +98,6 @@ function* coverageOfCall(
   const given = writesAll ? (args[0] as Row[]) : []
   if (given.some(({ expires }) => expires instanceof Date && expires.getTime() < Date.now()))
     yield 'expired row'
-  if (table === RULED.name && given.some(({ s }) => typeof s === 'string' && s !== s.toUpperCase()))
-    yield 'value changed by a validator'
 }
 
 /** The effects that no statement has named. */
@@ -108,19 +106,25 @@ export function* coverageOfRows(
   before: Contents,
   after: Contents,
 ): Generator<string> {
-  const written = new Set(functions.flatMap(({ calls }) => calls.filter(isWrite).map(({ table }) => table)))
-  for (const { child, from } of [false, true].flatMap(linksOf))
-    for (const row of written.has(child) || !after.has(child) ? [] : (before.get(child) ?? [])) {
+  const writes = functions.flatMap(({ calls }) => calls.filter(isWrite))
+  for (const { child, from } of [false, true].flatMap(linksOf)) {
+    const own = Map.groupBy(
+      writes.filter(({ table }) => table === child),
+      ({ method }) => method.startsWith('delete'),
+    )
+    for (const row of after.has(child) ? (before.get(child) ?? []) : []) {
       const kept = after.get(child)?.find(({ id, tenant }) => id === row['id'] && tenant === row['tenant'])
-      if (kept === undefined) yield 'cascade'
-      else if (kept[from] === null && row[from] !== null) yield 'setNull'
+      if (kept === undefined && !own.has(true)) yield 'cascade'
+      if (kept?.[from] === null && row[from] !== null && !own.has(false)) yield 'setNull'
     }
+  }
   const isGenerated = (value: unknown): boolean =>
     functions.some(({ number }) => Math.floor((value as number) / 10_000) === number)
   for (const row of after.get(RULED.name) ?? []) {
     if (before.get(RULED.name)?.some((other) => isDeepStrictEqual(other, row))) continue
     if (isGenerated(row['stamp'])) yield 'generated default'
     else if (isGenerated(row['edited'])) yield 'generated on update'
-    if (row['s'] === 'NONE') yield 'constant default'
+    if (row['s'] === 'none') yield 'constant default'
+    if (String(row['s']).endsWith('.')) yield 'value changed by a validator'
   }
 }

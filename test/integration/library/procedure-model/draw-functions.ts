@@ -45,6 +45,7 @@ export class FunctionGenerator {
   readonly #statements: StatementGenerator
   readonly #rowsOf: (table: string) => readonly Row[]
   #functions = 0
+  #turns = 0
 
   /** `rowsOf` returns the stored rows of a table, so that most new rows can refer to one. */
   constructor(random: SimRandom, rowsOf: (table: string) => readonly Row[]) {
@@ -77,7 +78,10 @@ export class FunctionGenerator {
 
   #onValues(isSharded: boolean, among: readonly Table[]): Drawn[] {
     const tables = among.filter(({ name }) => name in scopeOf('typed', isSharded).tables)
-    const { callers, tenants } = this.#statements.step(tables)
+    // The tables take turns, so that a short run uses all of them.
+    const first = this.#turns++
+    const pair = [first, first + 1].map((at) => tables[at % tables.length] as Table)
+    const { callers, tenants } = this.#statements.step(pair)
     return callers.map((statements, at) => {
       const scope = scopeOf(statements[0]?.isTyped === false ? 'untyped' : 'typed', isSharded)
       const calls = statements.map((one) => ({ ...this.#vary(one), number: one.number }))

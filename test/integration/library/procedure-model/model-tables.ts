@@ -1,6 +1,6 @@
 /** The tables of procedure-model.test.ts. Each scope has the tables of one procedure, and of the transactions that it is compared with. */
 import type { Row } from '../../../../src/connect.ts'
-import { TABLES, type Table, table } from '../../../compatibility/upgrade/statement-tables.ts'
+import { STRINGS, TABLES, type Table, table } from '../../../compatibility/upgrade/statement-tables.ts'
 import { withOperators } from '../../../support/written-conditions.ts'
 import type { Constraint, Link } from '../../tables/integrity-oracle.ts'
 import { SCHEMA } from '../../tables/integrity-statements.ts'
@@ -18,13 +18,13 @@ export type Scope = {
 /** The generated fields take their values from here. Each run of a function resets it, so that a repeated run generates the same ones. */
 export const generator = { next: 0 }
 
-const upperCased = {
+const padded = {
   '~standard': {
     version: 1,
     vendor: 'test',
     validate: (value: unknown) =>
       typeof value === 'string' && value.length < 100
-        ? { value: value.toUpperCase() }
+        ? { value: value.padEnd(4, '.') }
         : { issues: [{ message: 'expected a short string' }] },
   },
 }
@@ -32,9 +32,9 @@ const upperCased = {
 /** Its rules run in the handle of a transaction, and in the node for a procedure. */
 export const RULED: Table = table('ruled', {
   schema: { s: 'string', tags: 'string[]?', stamp: 'integer', edited: 'integer?' },
-  defaults: { s: 'NONE', stamp: () => generator.next++ },
+  defaults: { s: 'none', stamp: () => generator.next++ },
   onUpdate: { edited: () => generator.next++ },
-  validate: { s: upperCased, tags: ['', 'a', 'é', '😀'] },
+  validate: { s: padded, tags: STRINGS },
 })
 
 export const VALUE_TABLES: readonly Table[] = [...TABLES, RULED]

@@ -74,7 +74,7 @@ export function toData(value: unknown): unknown {
 export function fromData(data: unknown): unknown {
   if (isPlainObject(data) && '$increment' in data) return increment(data['$increment'] as number)
   if (!isPlainObject(data) || !('$class' in data)) return mapMembers(data, fromData)
-  const { prototype } = operators[data['$class'] as 'Operator']
+  const { prototype } = Reflect.get(operators, data['$class'] as 'Operator')
   return Object.assign(Object.create(prototype), fromData(data['members']))
 }
 
@@ -104,6 +104,7 @@ export async function runFunction(
   return results
 }
 
+// oxlint-disable-next-line import/no-default-export -- a module can give computed names to its procedures only in this way
 export default Object.fromEntries(
   SCOPES.map((scope) => [
     procedureNameOf(scope),
