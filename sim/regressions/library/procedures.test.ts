@@ -92,6 +92,14 @@ scenario('constraints are checked for each call, against the earlier calls of it
   assert.equal(await db.tables.get('entries').count(), 0)
 })
 
+scenario('a violation shows the value that the call has written, not the stored spelling', async ({ db }) => {
+  const unique = [{ fields: ['name'], ignoreCase: true }] as const
+  const things = await db.tables.create('things', { schema: { name: 'string' }, unique })
+  await things.insert([{ id: 1, name: 'ADA' }])
+  const write = (id: number, name: string) => db.procedures.call('script', [['upsert', [{ id, name }]]])
+  await Promise.all([write(2, 'bob'), assert.rejects(write(3, 'ada'), { message: /name = "ada"/ })])
+})
+
 scenario('generated keys avoid the keys that calls and other writers choose', async ({ db }) => {
   const entry = { accountId: 1, cents: 1 }
   const [first] = (await db.procedures.call('addEntries', [entry])) as [number]

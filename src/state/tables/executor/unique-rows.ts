@@ -39,7 +39,9 @@ export function* requireUnique(draft: Draft, from: number = 0): Task<void> {
   const written = from === 0 ? [...own.latest.values()] : own.versions.slice(from).filter(isLatest)
   const rows = written.filter((row) => draft.isVisible(row))
   for (const rule of table.unique.filter((one) => draft.affected.includes(one))) {
-    const rivals = yield* (from === 0 ? storedRivals : rivalsOf)(draft, rows, rule)
+    const found = yield* (from === 0 ? storedRivals : rivalsOf)(draft, rows, rule)
+    // The checked rows come last, so that the error shows the value that one of them has.
+    const rivals = from === 0 ? found : [...new Set(found).difference(new Set(rows))]
     requireDistinct(table, rivals.concat(rows), rule)
   }
 }
