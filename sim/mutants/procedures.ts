@@ -61,8 +61,8 @@ const DIRECTED: Readonly<Record<string, Bug>> = {
   'queue-privilege-unchecked': [
     { file: GRANTS, title: 'a denied table or queue fails only the calls that declare it' },
     'src/api/operations/procedures/procedure-operations.ts',
-    "if ('kind' in parsed)",
-    'if (false)',
+    "if (!('kind' in parsed)) return",
+    'if (true) return',
   ],
 }
 

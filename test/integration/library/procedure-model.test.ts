@@ -69,6 +69,20 @@ function tablesOf(functions: readonly Drawn[]): Set<string> {
   )
 }
 
+/**
+ * Compares outcomes. A statement on another tenant may have a second error. A transaction can find that one first, because it runs
+ * the statement on that tenant's shard, which a procedure does not have.
+ */
+function agree(called: unknown, transacted: unknown, depth = 0): boolean {
+  if (isFailure(called) && called.failure['code'] === 'crossShard' && isFailure(transacted))
+    if (transacted.failure['code'] === 'parameterInvalid') return true
+  if (depth === 2 || !Array.isArray(called) || !Array.isArray(transacted))
+    return isDeepStrictEqual(called, transacted)
+  return (
+    called.length === transacted.length && called.every((one, at) => agree(one, transacted[at], depth + 1))
+  )
+}
+
 /** Compares two lists, and returns the first. */
 function requireEqual<Item>(
   what: string,
@@ -121,7 +135,8 @@ test(`random functions have the same effects as procedures and as transactions (
     const context = (): string =>
       `SEED=${SEED} STEPS=${step}\n${hasJob ? `the job\n${pair(ends[0]?.job, ends[1]?.job)}\n` : ''}${describe(functions, sides)}`
     assert.equal(takeFrameCount(), 1, 'the calls of a step share a frame')
-    if (!isDeepStrictEqual(ends[0], ends[1])) assert.fail(`the outcomes differ\n${context()}`)
+    if (ends[0]?.job !== ends[1]?.job || !agree(sides[0], sides[1]))
+      assert.fail(`the outcomes differ\n${context()}`)
 
     const after = new Map<string, readonly Row[]>()
     for (const table of tablesOf(functions))
