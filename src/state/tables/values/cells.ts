@@ -126,15 +126,16 @@ function offsetsOf(cells: readonly Cell[]): Int32Array {
 export function valuesBytes(values: Values): number {
   if (!Array.isArray(values)) return columnBytes(values)
   let total = 0
-  // V8 may change the array's element kind in the loop. Reading its length there can then deoptimize this function again and again.
-  const { length } = values
-  for (let row = 0, bytes = 0; row < length; row++) {
-    const cell = values[row] as Cell
+  let last: Cell | undefined
+  // The arrays have several element kinds, and with `values[row]` V8 deoptimizes this loop again after each compilation.
+  for (let row = 0, bytes = 0; row < values.length; row++) {
+    const cell = values.at(row) as Cell
     // An update gives many rows the same value, which is measured once.
-    if (row > 0 && cell === values[row - 1]) total += bytes
+    if (cell === last) total += bytes
     else if (typeof cell === 'string') total += bytes = 4 + Buffer.byteLength(cell)
     else if (typeof cell !== 'object' || cell === null) total += bytes = 8
     else total += bytes = cell instanceof Uint8Array ? cell.length : 4 + valuesBytes(cell as Cell[])
+    last = cell
   }
   return total
 }
