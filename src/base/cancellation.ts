@@ -42,3 +42,38 @@ export class Cancellation implements CancelSignal {
     this.#listeners?.delete(listener)
   }
 }
+
+/** `abort` listens to an `AbortSignal`, and passes the event on to the `count` listeners of `all`. */
+type SharedListener = { readonly all: Cancellation; readonly abort: () => void; count: number }
+
+const sharedListeners = new WeakMap<CancelSignal, SharedListener>()
+
+/**
+ * Calls `listener` when `signal` aborts, unless the returned function has been called, which must happen at most once.
+ *
+ * Adding a listener to an `AbortSignal` is costly, visits all its other listeners, and may print a warning about their number. An
+ * application's signal can serve thousands of calls, so all callers of this function share one listener on it.
+ */
+export function onAbort(signal: CancelSignal, listener: () => void): () => void {
+  if (signal instanceof Cancellation) {
+    signal.addEventListener('abort', listener)
+    return () => signal.removeEventListener('abort', listener)
+  }
+  const shared = sharedListeners.get(signal) ?? share(signal)
+  shared.count += 1
+  shared.all.addEventListener('abort', listener)
+  return () => {
+    shared.all.removeEventListener('abort', listener)
+    if (--shared.count > 0) return
+    sharedListeners.delete(signal)
+    signal.removeEventListener('abort', shared.abort)
+  }
+}
+
+function share(signal: CancelSignal): SharedListener {
+  const all = new Cancellation()
+  const shared = { all, abort: () => all.abort(null), count: 0 }
+  sharedListeners.set(signal, shared)
+  signal.addEventListener('abort', shared.abort)
+  return shared
+}

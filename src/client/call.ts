@@ -6,7 +6,9 @@
  * probes show that the other host is healthier, or within a budget if it is much less busy, so retries do not
  * multiply the load of a busy cluster. A call has at most one attempt in progress per host.
  */
+
 import { backoff } from '../base/backoff.ts'
+import { type CancelSignal, onAbort } from '../base/cancellation.ts'
 import type { InFlight } from '../base/in-flight.ts'
 import type { Timer } from '../env/clock.ts'
 import type { DeferredTimers } from './deferred-timers.ts'
@@ -44,7 +46,7 @@ export type Request<Host, Result> = {
   /** Absent: calls go to the hosts in turn. */
   readonly route?: Route | undefined
   /** Ends the call and its retries. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: CancelSignal | undefined
   /** Ends the call with its reason before an attempt, unless an earlier attempt may have been executed. */
   readonly dropSignal?: AbortSignal | undefined
   /** Called for each attempt of a read that is still in progress when the call ends. */
@@ -78,6 +80,7 @@ export class Call<Host extends Endpoint, Result> {
   readonly #result = Promise.withResolvers<Result>()
   readonly #deadlineMs: number
   readonly #endMs: number
+  readonly #stopListening: (() => void) | undefined
   #deadline: Timer
   /** The start time of each attempt in progress. */
   readonly #running = new Map<Host, number>()
@@ -104,7 +107,8 @@ export class Call<Host extends Endpoint, Result> {
     this.#endMs = nowMs + leftMs
     this.#deadline = context.timers.setTimer(leftMs, () => this.#onDeadline(), nowMs)
     context.calls.set(this)
-    request.signal?.addEventListener('abort', this)
+    this.#stopListening =
+      request.signal && onAbort(request.signal, () => this.abort('closed', 'the caller aborted it'))
     try {
       if (leftMs === 0 && request.waitedMs !== undefined) this.#expire()
       else if (request.after === undefined) this.#startRound(nowMs)
@@ -130,11 +134,6 @@ export class Call<Host extends Endpoint, Result> {
           )
         : new FailoverError(code, `${operation} failed: ${reason}`, this.#lastFailure)
     this.#finish({ status: 'rejected', reason: error })
-  }
-
-  /** The call is the listener of its own signal. */
-  handleEvent(): void {
-    this.abort('closed', 'the caller aborted it')
   }
 
   #onDeadline(): void {
@@ -339,9 +338,10 @@ export class Call<Host extends Endpoint, Result> {
   }
 
   #finish(result: PromiseSettledResult<Result>): void {
+    if (this.#isDone) return
     this.#isDone = true
     this.#context.calls.delete(this)
-    this.#request.signal?.removeEventListener('abort', this)
+    this.#stopListening?.()
     this.#stopWaiting()
     this.#deadline.cancel()
     for (const host of this.#running.keys()) {

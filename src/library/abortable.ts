@@ -5,47 +5,18 @@
  *
  * The signal travels through the layers of a handle as an extra last argument, which the transport removes.
  */
-import { getMaxListeners, setMaxListeners } from 'node:events'
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { CallOperation } from '../api/operations/table.ts'
+import { Cancellation, type CancelSignal, onAbort } from '../base/cancellation.ts'
 import type { Transport } from './transport.ts'
 import { whenSettled } from './when-settled.ts'
-
-/** Adding a listener to a signal visits all its listeners, so only this many calls share a derived signal. */
-const DERIVED_USES_MAX = 32
-
-const sources = new WeakMap<AbortSignal, AbortSignal>()
-const latestDerived = new WeakMap<AbortSignal, { readonly signal: AbortSignal; uses: number }>()
-
-/** The application's signal, from which the signal of a call was derived. */
-export function sourceOf(signal: AbortSignal): AbortSignal {
-  return sources.get(signal) ?? signal
-}
-
-/**
- * Returns a signal that aborts with `given`, and takes any number of listeners. Deriving a signal is costly, so the
- * first calls use `given` itself, unless it has a listener limit. Later calls share derived signals.
- */
-function derive(given: AbortSignal): AbortSignal {
-  const latest = latestDerived.get(given)
-  if (latest !== undefined && !given.aborted && latest.uses++ < DERIVED_USES_MAX) return latest.signal
-  if (latest === undefined && getMaxListeners(given) === 0) {
-    latestDerived.set(given, { signal: given, uses: 1 })
-    return given
-  }
-  const signal = AbortSignal.any([given])
-  setMaxListeners(0, signal)
-  latestDerived.set(given, { signal, uses: 1 })
-  sources.set(signal, sourceOf(given))
-  return signal
-}
 
 /** The signal of a write. The wrapper tells a transport that it may drop the call only before sending it. */
 export class DropSignal {
   readonly signal: AbortSignal
 
-  constructor(given: AbortSignal) {
-    this.signal = derive(given)
+  constructor(signal: AbortSignal) {
+    this.signal = signal
   }
 }
 
@@ -54,8 +25,9 @@ export function droppable(transport: Pick<Transport, 'call'>, options: unknown):
   const given = signalOf(options)
   if (given === undefined) return transport
   given.throwIfAborted()
-  const send = transport.call.bind(transport) as (...request: unknown[]) => Promise<unknown>
-  return { call: ((...request: unknown[]) => send(...request, new DropSignal(given))) as CallOperation }
+  const call = (...request: unknown[]): Promise<unknown> =>
+    sendWith(transport, request, new DropSignal(given))
+  return { call: call as CallOperation }
 }
 
 /** For transports: removes the signal that `droppable` has appended. */
@@ -82,22 +54,40 @@ export function withoutSignal<Options>(options: Options): Options {
 export function abortable(transport: Pick<Transport, 'call'>, options: unknown): Pick<Transport, 'call'> {
   const given = signalOf(options)
   if (given === undefined) return transport
-  const send = transport.call.bind(transport) as (...request: unknown[]) => Promise<unknown>
   const call = (...request: unknown[]): Promise<unknown> =>
-    unlessAborted(given, (signal) => send(...request, signal))
+    unlessAborted(given, () => sendWith(transport, request, given))
   return { call: call as CallOperation }
 }
 
-/** Settles as `work` does, or rejects as soon as `given` aborts. */
+function sendWith(
+  transport: Pick<Transport, 'call'>,
+  request: unknown[],
+  signal: AbortSignal | DropSignal,
+): Promise<unknown> {
+  request.push(signal)
+  return Reflect.apply(transport.call, transport, request) as Promise<unknown>
+}
+
+/** Settles as `work` does, or rejects as soon as `signal` aborts. */
 export function unlessAborted<Result>(
-  given: AbortSignal | undefined,
-  work: (signal?: AbortSignal) => Promise<Result>,
+  signal: AbortSignal | undefined,
+  work: () => Promise<Result>,
 ): Promise<Result> {
-  if (given === undefined) return work()
-  const signal = derive(given)
+  if (signal === undefined) return work()
   return new Promise((resolve, reject) => {
     signal.throwIfAborted()
-    onAbort(signal, () => reject(signal.reason as Error), work(signal)).then(resolve, reject)
+    const result = work()
+    const stopListening = onAbort(signal, () => reject(signal.reason as Error))
+    result.then(
+      (value) => {
+        stopListening()
+        resolve(value)
+      },
+      (error: Error) => {
+        stopListening()
+        reject(error)
+      },
+    )
     signal.throwIfAborted()
   })
 }
@@ -105,31 +95,27 @@ export function unlessAborted<Result>(
 /** Runs `work` for several callers, with a signal that aborts once all of theirs have. */
 export function unlessAllAborted<Result>(
   signals: readonly AbortSignal[],
-  work: (signal: AbortSignal) => Promise<Result>,
+  work: (signal: CancelSignal) => Promise<Result>,
 ): Promise<Result> {
-  const all = new AbortController()
-  let watched: AbortSignal | undefined
+  const all = new Cancellation()
+  let stopListening: (() => void) | undefined
   // One listener suffices: it moves to the next signal that has not aborted.
   const watchNext = (): void => {
-    watched = signals.find(({ aborted }) => !aborted)
-    if (watched === undefined) all.abort()
-    else watched.addEventListener('abort', watchNext, { once: true })
+    stopListening?.()
+    const next = signals.find(({ aborted }) => !aborted)
+    stopListening = next && onAbort(next, watchNext)
+    if (next === undefined) all.abort()
   }
   watchNext()
-  return whenSettled(work(all.signal), () => watched?.removeEventListener('abort', watchNext))
+  return whenSettled(work(all), () => stopListening?.())
 }
 
-/** For transports: removes the signal that `abortable` has appended to the arguments of a call. */
+/** Removes the application's signal, which `abortable` has appended to the arguments of a call. */
 export function takeSignal(args: unknown[]): AbortSignal | undefined {
   return args.at(-1) instanceof AbortSignal ? (args.pop() as AbortSignal) : undefined
 }
 
-/** Calls `listener` if the signal aborts before `result` settles. */
-export function onAbort<Result>(
-  signal: AbortSignal,
-  listener: () => void,
-  result: Promise<Result>,
-): Promise<Result> {
-  signal.addEventListener('abort', listener)
-  return whenSettled(result, () => signal.removeEventListener('abort', listener))
+/** For transports: removes the application's signal, or that of a batch. */
+export function takeCancelSignal(args: unknown[]): CancelSignal | undefined {
+  return args.at(-1) instanceof Cancellation ? (args.pop() as Cancellation) : takeSignal(args)
 }

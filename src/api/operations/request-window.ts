@@ -3,7 +3,7 @@
  * waits in a lane of its own, and all other requests share one lane, which keeps their order. The lanes take turns.
  */
 
-import type { CancelSignal } from '../../base/cancellation.ts'
+import { type CancelSignal, onAbort } from '../../base/cancellation.ts'
 import { Backlog } from '../../base/containers/backlog.ts'
 
 const WINDOW_REQUESTS = 1_024
@@ -90,9 +90,9 @@ export function createRequestWindow(requestsMax = WINDOW_REQUESTS): RequestWindo
         // This has no effect once the request has begun.
         reject(signal?.reason as Error)
       }
-      signal?.addEventListener('abort', abandon)
+      const stopListening = signal && onAbort(signal, abandon)
       const send = async (): Promise<Result> =>
-        signal === undefined ? start() : start().finally(() => signal.removeEventListener('abort', abandon))
+        stopListening === undefined ? start() : start().finally(stopListening)
       const begin = (): void => {
         if (signal?.aborted !== true) resolve(run(cost, send, lane))
       }

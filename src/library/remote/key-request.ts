@@ -1,6 +1,7 @@
 /** A call of a key pipeline (key-pipeline.ts), and what the pipeline knows of its attempts. */
 
 import type { ByteString } from '../../base/bytes.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import type { RequestId } from '../../client/request-ids.ts'
 import type { EncodedCall } from './call-frames.ts'
 
@@ -19,7 +20,7 @@ export type KeyRequest = {
   /** While this returns true, the call outlives its deadline. */
   readonly keepsWaiting?: (() => boolean) | undefined
   /** Drops the call if it has never been sent. */
-  readonly signal?: AbortSignal | undefined
+  readonly signal?: CancelSignal | undefined
 }
 
 export type Entry = {

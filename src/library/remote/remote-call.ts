@@ -8,6 +8,7 @@
 
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Outcome } from '../../api/wire/protocol.ts'
+import type { CancelSignal } from '../../base/cancellation.ts'
 import { isLeaseRefusal } from '../../base/errors/reply-markers.ts'
 import type { InFlight } from '../../base/in-flight.ts'
 import type { Request, Verdict } from '../../client/call.ts'
@@ -46,7 +47,7 @@ export type CallScope = {
 export class RemoteCall implements Request<RemoteHost, Outcome> {
   readonly operation: string
   readonly route: Route | undefined
-  readonly signal: AbortSignal | undefined
+  readonly signal: CancelSignal | undefined
   readonly dropSignal: AbortSignal | undefined
   kind: Kind = 'read'
   bytes: number | undefined
@@ -65,7 +66,7 @@ export class RemoteCall implements Request<RemoteHost, Outcome> {
     scope: CallScope,
     message: EncodedCall,
     route?: Route,
-    signal?: AbortSignal,
+    signal?: CancelSignal,
     dropSignal?: AbortSignal,
   ) {
     this.#scope = scope

@@ -8,6 +8,7 @@
 
 import { HoldfastError } from '../../api/holdfast-error.ts'
 import type { Outcome } from '../../api/wire/protocol.ts'
+import { type CancelSignal, onAbort } from '../../base/cancellation.ts'
 import { hasMarker } from '../../base/errors/reply-markers.ts'
 import type { HealthReport } from '../../base/health-report.ts'
 import { InFlight } from '../../base/in-flight.ts'
@@ -26,6 +27,7 @@ import { ReplyError, RespConnection } from '../../client/resp-connection.ts'
 import { isRespError, type RespReply } from '../../client/resp-parser.ts'
 import { describeFailure } from '../../client/tls-socket.ts'
 import type { Timer } from '../../env/clock.ts'
+import { whenSettled } from '../when-settled.ts'
 import { callWords, controlCall, decodeOutcome, type EncodedCall } from './call-frames.ts'
 import type { RemoteSettings } from './connect-options.ts'
 import { LoadWatch } from './load-watch.ts'
@@ -130,7 +132,7 @@ export class RemoteHost implements Endpoint {
   call(
     call: EncodedCall,
     requestId: RequestId | null,
-    signal?: AbortSignal,
+    signal?: CancelSignal,
     dropSignal?: AbortSignal,
   ): Promise<Outcome> {
     if (this.#shared !== null) return this.#send(this.#shared, call, requestId, signal)
@@ -148,7 +150,7 @@ export class RemoteHost implements Endpoint {
     connection: RespConnection,
     call: EncodedCall,
     requestId: RequestId | null,
-    signal: AbortSignal | undefined,
+    signal: CancelSignal | undefined,
   ): Promise<Outcome> {
     if (connection.failure !== null || signal?.aborted === true) return this.#notSent()
     const id = ++this.#lastId
@@ -157,8 +159,7 @@ export class RemoteHost implements Endpoint {
     connection.send(callWords(id, call, requestId))
     if (signal === undefined) return promise
     const cancel = (): void => connection.send(callWords(id, controlCall('cancel')))
-    signal.addEventListener('abort', cancel)
-    return promise.finally(() => signal.removeEventListener('abort', cancel))
+    return whenSettled(promise, onAbort(signal, cancel))
   }
 
   /** Asks the node to end a read whose result is no longer needed. */

@@ -1,7 +1,7 @@
 /** Behaviour specific to `connect()`: its URL, TLS, databases, footprint and handling of bad input. */
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
-import { once } from 'node:events'
+import { getEventListeners, once } from 'node:events'
 import { type AddressInfo, createServer } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { inspect, promisify } from 'node:util'
@@ -80,6 +80,16 @@ test('one node', async (t) => {
   const { port } = (await readEndpointsJson(node.directory)).redis
   const url = `holdfast://root:${ROOT_PASSWORD}@127.0.0.1:${port}`
 
+  await t.test('any number of calls add one listener to their signal', async () => {
+    await using db = await connect(url)
+    const table = await db.tables.create('signals', { schema: { n: 'integer' } })
+    const { signal } = new AbortController()
+    const counts = Promise.all(Array.from({ length: 600 }, () => table.countBy('n', { signal })))
+    assert.equal(getEventListeners(signal, 'abort').length, 1)
+    await counts
+    await new Promise(setImmediate)
+    assert.equal(getEventListeners(signal, 'abort').length, 0)
+  })
   await t.test('a missing or wrong password is reported', async () => {
     await assert.rejects(connect(`holdfast://127.0.0.1:${port}`), { name: 'HoldfastError', code: 'NOAUTH' })
     await assert.rejects(connect(url, { password: 'wrong' }), { name: 'HoldfastError', code: 'WRONGPASS' })
