@@ -25,6 +25,10 @@ export class DeclinableReads {
   /** The reads of each table in call order. Batches may be answered out of order, so a queue can hold final reads behind its first one. */
   readonly #byTable = new Map<unknown, Queue<PendingRead>>()
 
+  get isEmpty(): boolean {
+    return this.#byTable.size === 0
+  }
+
   add(pending: PendingRead): void {
     assert(!pending.isFinal, 'a final read would never leave its queue')
     const table = pending.read[1]

@@ -2,7 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { HoldfastError } from '../api/holdfast-error.ts'
-import { ReadBatches } from './read-batches.ts'
+import { createPolicy } from './handle-policy.ts'
+import { CallRouter } from './handle-transport.ts'
 
 /** Its timers fire only when the test runs them. */
 function setUp(readsDirectly = false) {
@@ -19,22 +20,22 @@ function setUp(readsDirectly = false) {
     sent.push({ operation, ...reply })
     return reply.promise
   }
-  const transport = { env: { clock }, call } as never
-  const batches = new ReadBatches(transport, () => ({ accepts: () => readsDirectly, batchReads: 8 }))
+  const node = { env: { clock }, call, direct: { accepts: () => readsDirectly, batchReads: 8 } } as never
+  const batches: { call(...call: unknown[]): Promise<unknown> } = new CallRouter(node, createPolicy({}))
   const countTwice = () => Promise.all([batches.call('count', 'a', {}), batches.call('count', 'b', {})])
   return { batches, timers, sent, countTwice }
 }
 
 test('a read waits for the latest read in flight, but for no commit', async () => {
   const { batches, sent, countTwice } = setUp()
-  void batches.call('transact')
+  void batches.call('transact', [], [], [], {})
   void batches.call('count', 'a', {})
   await nextTurn()
   void countTwice()
   await nextTurn()
   assert.deepEqual(
     sent.map(({ operation }) => operation),
-    ['transact', 'count'],
+    ['rowCommits', 'count'],
   )
   sent[1]?.resolve(1)
   await nextTurn()
@@ -107,9 +108,10 @@ test('a read does not see a later write of its handle, even if its direct batch 
   const counted = batches.call('count', 'a', {})
   await nextTurn()
   void batches.call('change', ['Delete', 'a', [1]])
+  await nextTurn()
   assert.deepEqual(
     sent.map(({ operation }) => operation),
-    ['readBatch', 'count', 'change'],
+    ['readBatch', 'count', 'rowCommits'],
   )
   sent[0]?.resolve([0])
   await nextTurn()

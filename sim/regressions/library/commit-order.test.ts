@@ -3,7 +3,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { createExecutor } from '../../../src/api/operations/executor.ts'
 import type { NodeOperations } from '../../../src/api/operations/table.ts'
-import { sendInFrames } from '../../../src/library/commits/frames.ts'
+import { createPolicy } from '../../../src/library/handle-policy.ts'
+import { CallRouter } from '../../../src/library/handle-transport.ts'
 import type { NodeTransport } from '../../../src/library/transport.ts'
 import type { RunningNode } from '../../../src/server/node/node-options.ts'
 import { runConnected } from './connect-scenario.ts'
@@ -111,7 +112,7 @@ test('batching does not reorder a row write and a commit of the same row', () =>
         execute(operation, args, { database: 'default', requestId: null, signal: undefined }),
       )
     }
-    const transport = sendInFrames({ call } as NodeTransport)
+    const transport = new CallRouter({ call } as NodeTransport, createPolicy({}))
     const row = { id: 1, vector: [1, 1], version: 1 }
     await Promise.all([
       transport.call('change', ['Upsert', 'rows', [row]]),

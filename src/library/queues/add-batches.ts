@@ -17,16 +17,16 @@ export type BatchingTransport = Transport & {
 }
 
 export class AddBatches {
-  readonly #transport: Pick<Transport, 'call'>
+  readonly #send: (words: ByteString[]) => Promise<Reply>
   #open: Batch | null = null
 
-  constructor(transport: Pick<Transport, 'call'>) {
-    this.#transport = transport
+  constructor(send: (words: ByteString[]) => Promise<Reply>) {
+    this.#send = send
   }
 
   /** Sends the open batch. Call it before any other call of the handle. */
   readonly flush = (): void => {
-    this.#open?.resolve(this.#transport.call('command', this.#open.args))
+    this.#open?.resolve(this.#send(this.#open.args))
     this.#open = null
   }
 

@@ -18,11 +18,11 @@ export const INHERITED_CONTEXT: string =
 /** Refuses a call of a running callback, or sends and records it. Returns null if the caller must send it as usual. */
 export function interceptInCallback(
   reader: Reader,
-  operation: keyof Operations,
-  args: unknown[],
+  call: readonly [keyof Operations, ...unknown[]],
 ): Promise<never> | null {
   const callback = currentCallback(reader.origin)
   if (callback === undefined) return null
+  const [operation, ...args] = call
   const effect = effectOf(operation, args)
   return (
     effect === null ? callback.reads.run(reader, operation, args) : refuse(effect)

@@ -8,8 +8,8 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { BroadcastChannel, isMainThread, parentPort, Worker, workerData } from 'node:worker_threads'
 import { type Collection, type Database, HoldfastError, open } from '../../../src/index.ts'
-import { sendInFrames } from '../../../src/library/commits/frames.ts'
 import { createPolicy } from '../../../src/library/handle-policy.ts'
+import { CallRouter } from '../../../src/library/handle-transport.ts'
 import { NodeThread } from '../../../src/library/node-thread.ts'
 import { createTables } from '../../../src/library/tables/tables.ts'
 import { EXIT_CODE, FAULT_CHANNEL, LOADED_ROWS, type Plan, rowsFrom, vectorOf } from './plan.ts'
@@ -78,7 +78,7 @@ async function openFaulty(dataDir: string): Promise<Opened> {
   })
   await thread.call('start', { dataDir })
   return {
-    tables: createTables(Object.assign(sendInFrames(thread), { policy: createPolicy({}) })),
+    tables: createTables(new CallRouter(thread, createPolicy({}))),
     close: () => thread.close(),
   }
 }
