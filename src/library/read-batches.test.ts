@@ -50,6 +50,7 @@ test('a long scan delays only the next read', async () => {
     const read = batches.call('count', 'a', {})
     await nextTurn()
     if (at === 1) timers.pop()?.()
+    await nextTurn()
     assert.equal(sent.length, at + 1)
     sent[at]?.resolve(at)
     assert.equal(await read, at)

@@ -2,12 +2,13 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
 import { getEventListeners, once } from 'node:events'
-import { type AddressInfo, createServer } from 'node:net'
+import { type AddressInfo, createServer, Socket } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { inspect, promisify } from 'node:util'
 import { RespConnection } from '../../../src/client/resp-connection.ts'
 import { openSocket } from '../../../src/client/tls-socket.ts'
 import { type ConnectOptions, connect, type HoldfastError } from '../../../src/index.ts'
+import { afterTick } from '../../../src/library/after-tick.ts'
 import { CA, CA_FILE, pairOf, WRONG_CA } from '../../support/certificates/client-tls.ts'
 import { readEndpointsJson } from '../holdfast-process.ts'
 import { succeeded } from '../milvus-client.ts'
@@ -89,6 +90,7 @@ test('one node', async (t) => {
     await counts
     await new Promise(setImmediate)
     assert.equal(getEventListeners(signal, 'abort').length, 0)
+    await db.tables.drop('signals')
   })
   await t.test('a missing or wrong password is reported', async () => {
     await assert.rejects(connect(`holdfast://127.0.0.1:${port}`), { name: 'HoldfastError', code: 'NOAUTH' })
@@ -110,6 +112,18 @@ test('one node', async (t) => {
       await db.close()
       clock.mock.restore()
     }
+  })
+  await t.test('the reads and writes of a busy handle share a socket write', async (inner) => {
+    await using db = await connect(url)
+    const table = await db.tables.create('turns', { schema: { n: 'integer' } })
+    const running = table.countBy('n')
+    const writes = inner.mock.method(Socket.prototype, 'write').mock
+    const inserted = table.insert([{ id: 1, n: 1 }])
+    await new Promise<void>(afterTick)
+    await Promise.all([running, inserted, table.count()])
+    const texts = writes.calls.map(({ arguments: [text] }) => String(text))
+    assert.equal(texts.filter((text) => /\r\nrowCommits\r\n.*\r\ncount\r\n/s.test(text)).length, 1)
+    await db.tables.drop('turns')
   })
   await t.test('a node of an earlier release is skipped', (inner) => checkOldNode(inner, port))
   await t.test('no native module, gRPC or other package is loaded, and close() lets the process exit', () =>
