@@ -69,6 +69,9 @@ export type FailoverContext<Host extends Endpoint> = HostPoolOptions<Host> & {
   readonly repeats: RepeatBudget
 }
 
+type Attempt<Host> = { readonly host: Host; readonly startedMs: number }
+
+const NONE: readonly never[] = []
 /** A healthy host shares a call only with one that has less than this share of its calls of that operation in progress. */
 const SPARE_LOAD_RATIO = 0.25
 /** A timer that fires this late shows that this process was stalled. */
@@ -82,10 +85,10 @@ export class Call<Host extends Endpoint, Result> {
   readonly #endMs: number
   readonly #stopListening: (() => void) | undefined
   #deadline: Timer
-  /** The start time of each attempt in progress. */
-  readonly #running = new Map<Host, number>()
+  /** The attempts in progress, oldest first. */
+  #running: readonly Attempt<Host>[] = NONE
   /** The hosts that this round has not tried. */
-  #untried: Host[] = []
+  #untried: readonly Host[] = NONE
   #timer: Timer | null = null
   #attempts = 0
   #rounds = 0
@@ -148,19 +151,19 @@ export class Call<Host extends Endpoint, Result> {
   }
 
   get #isInDoubt(): boolean {
-    return this.#lostAttempts > 0 || this.#running.size > 0
+    return this.#lostAttempts > 0 || this.#running.length > 0
   }
 
   #startRound(nowMs?: number): void {
     if (this.#isDone) return
     const ordered = this.#context.pool.order(this.#request.route)
-    this.#untried = this.#running.size === 0 ? ordered : ordered.filter((host) => !this.#running.has(host))
+    this.#untried = this.#running.length === 0 ? ordered : ordered.filter((host) => !this.#attemptOn(host))
     this.#attempt(this.#untried[0], nowMs)
   }
 
   #attempt(host: Host | undefined = this.#untried[0], startedMs = this.#context.clock.monotonicMs()): void {
     if (host === undefined) return
-    if (this.#untried.includes(host)) this.#untried.splice(this.#untried.indexOf(host), 1)
+    this.#untried = without(this.#untried, host)
     const { policy, pool } = this.#context
     const { operation, kind, dropSignal } = this.#request
     if (dropSignal?.aborted === true && !this.#isInDoubt) {
@@ -168,16 +171,17 @@ export class Call<Host extends Endpoint, Result> {
       return
     }
     this.#attempts += 1
-    this.#running.set(host, startedMs)
+    const attempt = { host, startedMs }
+    this.#running = this.#running.length === 0 ? [attempt] : [...this.#running, attempt]
     pool.countAttempt(host, operation, 1)
     this.#request.send(host, Math.max(1, Math.ceil(this.#endMs - startedMs)), this.#lostAttempts).then(
-      (value) => this.#settled(host, { status: 'fulfilled', value }),
-      (reason: unknown) => this.#settled(host, { status: 'rejected', reason }),
+      (value) => this.#settled(attempt, { status: 'fulfilled', value }),
+      (reason: unknown) => this.#settled(attempt, { status: 'rejected', reason }),
     )
     this.#stopWaiting()
     // With no other host to ask, only the deadline needs a timer.
     if (this.#context.hosts.length === 1 || (kind !== 'read' && kind !== 'once')) return
-    const isHedged = kind === 'read' && this.#running.size === 1
+    const isHedged = kind === 'read' && this.#running.length === 1
     const repeatAtMs = Math.min(
       policy.attemptTimeoutMs,
       isHedged ? policy.hedgeAfterMs : Number.POSITIVE_INFINITY,
@@ -234,7 +238,7 @@ export class Call<Host extends Endpoint, Result> {
     const loadOf = (host: Host): number => pool.attemptsOn(host, operation)
     const spare = this.#alternativesTo(slow).find((host) => loadOf(host) < SPARE_LOAD_RATIO * loadOf(slow))
     const nowMs = clock.monotonicMs()
-    const ageMs = nowMs - (this.#running.get(slow) ?? nowMs)
+    const ageMs = nowMs - (this.#attemptOn(slow)?.startedMs ?? nowMs)
     if (spare === undefined || !repeats.take(operation, ageMs, nowMs)) return undefined
     this.#repeats += 1
     return spare
@@ -252,19 +256,23 @@ export class Call<Host extends Endpoint, Result> {
     const { hosts, pool } = this.#context
     const { route } = this.#request
     const ordered = route === undefined ? [...new Set([...this.#untried, ...hosts])] : pool.order(route)
-    return ordered.filter((host) => !this.#running.has(host))
+    return ordered.filter((host) => !this.#attemptOn(host))
+  }
+
+  #attemptOn(host: Host): Attempt<Host> | undefined {
+    return this.#running.find((attempt) => attempt.host === host)
   }
 
   #faultsOf(host: Host): number {
     return this.#context.pool.health.faultsOf(host, this.#request.route?.group ?? null)
   }
 
-  #settled(host: Host, result: PromiseSettledResult<Result>): void {
+  #settled(attempt: Attempt<Host>, result: PromiseSettledResult<Result>): void {
     if (this.#isDone) return
     const { pool, emit } = this.#context
     const { kind, operation } = this.#request
-    const startedMs = this.#running.get(host) as number
-    this.#running.delete(host)
+    const { host, startedMs } = attempt
+    this.#running = without(this.#running, attempt)
     pool.countAttempt(host, operation, -1)
     const verdict = this.#request.classify(result)
     const isRefused = verdict === 'rejected' || verdict === 'noMemory'
@@ -277,7 +285,7 @@ export class Call<Host extends Endpoint, Result> {
     this.#lastFailure = error
     if (isRefused) {
       // Another attempt in progress may still return the result.
-      if (this.#running.size > 0) return
+      if (this.#running.length > 0) return
       if (verdict === 'rejected') return this.abort('outcomeUnknown', 'its retry was rejected')
       this.#continue()
       emit('retry', { host: host.name, operation, error })
@@ -305,7 +313,7 @@ export class Call<Host extends Endpoint, Result> {
     const winnerMs = nowMs - winnerStartedMs
     pool.succeeded(winner, winnerStartedMs, nowMs)
     repeats.earn(operation, winnerMs)
-    for (const [host, startedMs] of this.#running)
+    for (const { host, startedMs } of this.#running)
       if (pool.overtaken(host, startedMs, winnerMs) && this.#repeats-- > 0) repeats.refund(operation)
   }
 
@@ -344,11 +352,15 @@ export class Call<Host extends Endpoint, Result> {
     this.#stopListening?.()
     this.#stopWaiting()
     this.#deadline.cancel()
-    for (const host of this.#running.keys()) {
+    for (const { host } of this.#running) {
       this.#context.pool.countAttempt(host, this.#request.operation, -1)
       if (this.#request.kind === 'read') this.#request.cancel?.(host)
     }
     if (result.status === 'fulfilled') this.#result.resolve(result.value)
     else this.#result.reject(result.reason)
   }
+}
+
+function without<Item>(items: readonly Item[], removed: Item): readonly Item[] {
+  return items.length === 1 && items[0] === removed ? NONE : items.filter((item) => item !== removed)
 }

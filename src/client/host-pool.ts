@@ -93,10 +93,10 @@ export class HostPool<Host extends Endpoint> {
     return this.#recordOf(host).timer !== null
   }
 
-  /** The order in which one call tries the hosts. The caller may change the array. */
-  order(route?: Route): Host[] {
+  /** The order in which one call tries the hosts. */
+  order(route?: Route): readonly Host[] {
     const { hosts, policy } = this.#options
-    if (hosts.length === 1) return [...hosts]
+    if (hosts.length === 1) return hosts
     const group = route?.group ?? null
     const ranked = hosts
       .map((host) => ({ host, faults: this.health.faultsOf(host, group), isEjected: this.isEjected(host) }))

@@ -19,15 +19,38 @@ type Session = {
   lowest: number
 }
 
-export type RequestId = {
+export class RequestId {
   readonly session: string
+  readonly #session: Session
+  readonly #sequence: number
+
+  constructor(session: Session, sequence: number) {
+    this.session = session.id
+    this.#session = session
+    this.#sequence = sequence
+  }
+
   /**
    * The HOLDFAST.ONCE prefix for the command. It includes the lowest unfinished sequence number, which acknowledges all
    * earlier replies.
    */
-  words(): string[]
+  words(): string[] {
+    const { id, startedMs, lowest } = this.#session
+    return ['HOLDFAST.ONCE', id, String(startedMs), String(this.#sequence), String(lowest)]
+  }
+
+  /** The arguments of that prefix as one word, for HOLDFAST.CALL. */
+  text(): string {
+    const { id, startedMs, lowest } = this.#session
+    return `${id} ${startedMs} ${this.#sequence} ${lowest}`
+  }
+
   /** The call has ended and will not be sent again. */
-  release(): void
+  release(): void {
+    const session = this.#session
+    session.released.add(this.#sequence)
+    while (session.released.delete(session.lowest)) session.lowest += 1
+  }
 }
 
 export class RequestIds {
@@ -47,20 +70,7 @@ export class RequestIds {
     // Also start a new session if the clock was set back, because the server rejects a session whose start time is in the future.
     if (nowMs < startedMs || nowMs - startedMs >= SESSION_AGE_MS_MAX || next - lowest >= WINDOW_MAX)
       this.#session = openSession(this.#uniqueId(), nowMs)
-    const session = this.#session
-    const sequence = session.next++
-    return {
-      session: session.id,
-      words: () => [
-        'HOLDFAST.ONCE',
-        session.id,
-        ...[session.startedMs, sequence, session.lowest].map(String),
-      ],
-      release: () => {
-        session.released.add(sequence)
-        while (session.released.delete(session.lowest)) session.lowest += 1
-      },
-    }
+    return new RequestId(this.#session, this.#session.next++)
   }
 }
 
@@ -69,11 +79,7 @@ export class RequestIds {
  * The nodes ignore the start time of that session.
  */
 export function attemptId(call: string, number: number): RequestId {
-  return {
-    session: call,
-    words: () => ['HOLDFAST.ONCE', call, ...[1, number, number].map(String)],
-    release: () => {},
-  }
+  return new RequestId({ ...openSession(call, 1), lowest: number }, number)
 }
 
 function openSession(id: string, startedMs: number): Session {

@@ -18,6 +18,9 @@ export class ReplyError extends Error {
 /** Output is flushed early at this size, so that it never forms one huge string. */
 const FLUSH_BYTES = 256 * 1024
 
+/** The text between two words, by the length of the second. Building it for each word would double the cost of a command. */
+const SEPARATORS = Array.from({ length: 256 }, (_, length) => separatorOf(length))
+
 type Waiter = { readonly resolve: (reply: never) => void; readonly reject: (error: Error) => void }
 
 export class RespConnection {
@@ -77,11 +80,10 @@ export class RespConnection {
   }
 
   /** The reply goes to `onReply`. `prefix`: words that precede `words`. */
-  send(words: readonly ByteString[], prefix: readonly ByteString[] = []): void {
+  send(words: readonly ByteString[], prefix?: readonly ByteString[]): void {
     if (this.#output === '') process.nextTick(this.#flush)
-    let output = `${this.#output}*${prefix.length + words.length}\r\n`
-    for (const word of prefix) output += `$${word.length}\r\n${word}\r\n`
-    for (const word of words) output += `$${word.length}\r\n${word}\r\n`
+    const start = `*${(prefix?.length ?? 0) + words.length}`
+    const output = `${this.#output}${withWords(prefix === undefined ? start : withWords(start, prefix), words)}\r\n`
     this.#output = output
     if (output.length >= FLUSH_BYTES) this.#flush()
   }
@@ -109,4 +111,20 @@ export class RespConnection {
     else if (isRespError(reply)) waiter.reject(new ReplyError(reply.text))
     else waiter.resolve(reply as never)
   }
+}
+
+function separatorOf(length: number): ByteString {
+  return `\r\n$${length}\r\n`
+}
+
+/** Appends words to a command. The last one still lacks its line ending. */
+function withWords(start: ByteString, words: readonly ByteString[]): ByteString {
+  let text = start
+  for (let at = 0; at < words.length; at++) {
+    const word = words[at] as ByteString
+    text +=
+      word.length < SEPARATORS.length ? (SEPARATORS[word.length] as ByteString) : separatorOf(word.length)
+    text += word
+  }
+  return text
 }

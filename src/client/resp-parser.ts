@@ -42,17 +42,17 @@ export class ReplyParser {
     this.#onReply = onReply
   }
 
-  /** Throws `NotRespError`. */
+  /** Throws `NotRespError`. The caller may reuse the memory of `chunk` afterwards. */
   receive(chunk: Buffer): void {
     let bytes = chunk
     if (this.#bufferedBytes > 0) {
-      this.#chunks.push(chunk)
       this.#bufferedBytes += chunk.length
       if (this.#bufferedBytes < this.#neededBytes) {
         if (this.#neededBytes >= LARGE_BULK_BYTES) this.backlogSignals += 1
+        this.#chunks.push(Buffer.from(chunk))
         return
       }
-      bytes = Buffer.concat(this.#chunks.splice(0))
+      bytes = Buffer.concat([...this.#chunks.splice(0), chunk])
     }
     let at = 0
     while (at < bytes.length) {
@@ -61,7 +61,7 @@ export class ReplyParser {
       at = end
     }
     this.#bufferedBytes = bytes.length - at
-    if (at < bytes.length) this.#chunks.push(bytes.subarray(at))
+    if (at < bytes.length) this.#chunks.push(Buffer.from(bytes.subarray(at)))
   }
 
   /** Consumes one scalar or array header. Returns its end, or `at` if it is incomplete. */

@@ -37,8 +37,8 @@ export function encodeCall(operation: string, database: ByteString, args: readon
         `a call has at most ${CALL_BYTES_MAX} bytes, but this one has ${bytes}; split it`,
         { kind: 'requestTooLarge' },
       )
-    const chunks: ByteString[] = []
-    for (let at = 0; at < bytes; at += CHUNK_BYTES)
+    const chunks = [encoded.latin1Slice(0, Math.min(bytes, CHUNK_BYTES))]
+    for (let at = CHUNK_BYTES; at < bytes; at += CHUNK_BYTES)
       chunks.push(encoded.latin1Slice(at, Math.min(bytes, at + CHUNK_BYTES)))
     return { operation, database, chunks, bytes }
   })
@@ -50,8 +50,15 @@ export function controlCall(operation: string, durationMs?: number): EncodedCall
 }
 
 export function callWords(id: number, call: EncodedCall, requestId: RequestId | null = null): ByteString[] {
-  const tag = requestId === null ? '' : requestId.words().slice(1).join(' ')
-  return ['holdfast.call', CALL_VERSION, String(id), call.operation, call.database, tag, ...call.chunks]
+  const words = [
+    'holdfast.call',
+    CALL_VERSION,
+    String(id),
+    call.operation,
+    call.database,
+    requestId?.text() ?? '',
+  ]
+  return words.concat(call.chunks)
 }
 
 export function decodeOutcome(reply: RespReply): Outcome {
@@ -62,7 +69,7 @@ export function decodeOutcome(reply: RespReply): Outcome {
 }
 
 /** The Redis error with which a node has answered a call, or the only member of a frame. */
-export function errorReplyIn([verdict, result]: Outcome): RespError | null {
+export function errorReplyIn({ 0: verdict, 1: result }: Outcome): RespError | null {
   const reply =
     (result as { readonly answers?: readonly (readonly unknown[])[] } | null)?.answers?.[0]?.[1] ?? result
   return verdict === 'answered' && isRespError(reply) ? reply : null

@@ -10,7 +10,7 @@ import type { Emit } from '../../client/host-pool.ts'
 import { type HostAddress, parseHosts, type ResolvedPolicy, resolvePolicy } from '../../client/policy.ts'
 import { resolveTls } from '../../client/tls.ts'
 
-/** Shared by all sockets, because each read is copied before the next begins. */
+/** Shared by all sockets, because each read is parsed before the next begins. */
 const readBuffer = Buffer.allocUnsafeSlow(64 * 1024)
 
 export type RemoteSettings = {
@@ -94,9 +94,7 @@ function connectPlain(host: string, port: number): Socket {
   // Bun 1.3 and Deno 2.5 accept `onread`, but do not implement it as Node.js does.
   if ('bun' in process.versions || 'deno' in process.versions) return connectTcp({ host, port })
   const callback = (length: number): true => {
-    const chunk = Buffer.allocUnsafe(length)
-    readBuffer.copy(chunk, 0, 0, length)
-    socket.emit('data', chunk)
+    socket.emit('data', readBuffer.subarray(0, length))
     return true
   }
   const socket = connectTcp({ host, port, onread: { buffer: readBuffer, callback } })

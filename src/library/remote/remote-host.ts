@@ -38,7 +38,7 @@ export const PING = callWords(0, controlCall('ping'))
 
 const DECLARED_LOST = 'the node was declared lost in a recovery from quorum loss'
 
-type Pending = PromiseWithResolvers<Outcome> & { readonly call: EncodedCall }
+type Pending = Omit<PromiseWithResolvers<Outcome>, 'promise'> & { readonly call: EncodedCall }
 type OpenConnection = { watched: Timer | null; node: FenceNotice | null }
 
 export class RemoteHost implements Endpoint {
@@ -154,8 +154,9 @@ export class RemoteHost implements Endpoint {
   ): Promise<Outcome> {
     if (connection.failure !== null || signal?.aborted === true) return this.#notSent()
     const id = ++this.#lastId
-    const { promise, resolve, reject } = Promise.withResolvers<Outcome>()
-    this.#pending.set(id, { promise, resolve, reject, call })
+    const promise = new Promise<Outcome>((resolve, reject) =>
+      this.#pending.set(id, { resolve, reject, call }),
+    )
     connection.send(callWords(id, call, requestId))
     if (signal === undefined) return promise
     const cancel = (): void => connection.send(callWords(id, controlCall('cancel')))
