@@ -36,9 +36,9 @@ export class AtomicBuilder implements AtomicOperation {
   readonly #checks: Check[] = []
   readonly #commands: ByteString[][] = []
   /** The positions of the commands that continue a batch. The caller sees one command and one reply for each batch. */
-  readonly #continuations = new Set<number>()
+  #continuations: Set<number> | undefined
   readonly #changes: RowChange[] = []
-  readonly #leases = new Set<Lease>()
+  #leases: Set<Lease> | undefined
   /**
    * An error that a builder method has found, such as an invalid TTL or a lack of memory. `commit()` rejects with it,
    * as it does for a command that fails.
@@ -157,7 +157,7 @@ export class AtomicBuilder implements AtomicOperation {
 
   enqueueBatch(queue: Named, items: readonly unknown[], options: BatchOptions<unknown>): this {
     for (const [at, command] of batchCommands(nameOf(queue, 'queue'), items, options).entries()) {
-      if (at > 0) this.#continuations.add(this.#commands.length)
+      if (at > 0) (this.#continuations ??= new Set()).add(this.#commands.length)
       this.#commands.push(encodeCommand(command))
     }
     return this
@@ -165,6 +165,7 @@ export class AtomicBuilder implements AtomicOperation {
 
   complete(job: Job<unknown>): this {
     const lease = leaseOf(job)
+    this.#leases ??= new Set()
     if (this.#leases.has(lease)) throw invalidArgument('the commit already completes this job')
     this.#leases.add(lease)
     if (this.#isStandalone) lease.expectsCommit = true
@@ -180,11 +181,8 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   /** Commits the checks and commands as part of a transaction, or only validates the checks if it `isAborted`. */
-  async transact(isAborted: boolean, send: Send): Promise<boolean> {
-    const result = isAborted
-      ? this.#commit((checks) => send(checks, []))
-      : this.#track(this.#commit(send), true)
-    return (await result).ok
+  transact(isAborted: boolean, send: Send): Promise<CommitResult> {
+    return isAborted ? this.#commit((checks) => send(checks, [])) : this.#track(this.#commit(send), true)
   }
 
   /**
@@ -192,7 +190,8 @@ export class AtomicBuilder implements AtomicOperation {
    * reported as a failure, because another attempt follows.
    */
   #track(result: Promise<CommitResult>, isRetried = false): Promise<CommitResult> {
-    for (const lease of this.#leases) lease.track(result.then(({ ok }) => ok || (isRetried ? null : false)))
+    for (const lease of this.#leases ?? [])
+      lease.track(result.then(({ ok }) => ok || (isRetried ? null : false)))
     return result
   }
 
@@ -205,7 +204,7 @@ export class AtomicBuilder implements AtomicOperation {
       case 'committed':
         return {
           ok: true,
-          replies: result.replies.filter((_, at) => !this.#continuations.has(at)).map(decodeReply),
+          replies: result.replies.filter((_, at) => !this.#continuations?.has(at)).map(decodeReply),
           ...rowResults(result.results),
         }
       case 'checksFailed':
@@ -213,7 +212,7 @@ export class AtomicBuilder implements AtomicOperation {
       case 'commandFailed': {
         const { code, message } = errorOf(result.error)
         const name = bytesToUtf8(this.#commands[result.position]?.[0] ?? '').toUpperCase()
-        const hidden = [...this.#continuations].filter((at) => at <= result.position).length
+        const hidden = [...(this.#continuations ?? [])].filter((at) => at <= result.position).length
         const failed = `command ${result.position + 1 - hidden} of the commit (${name}) failed, so nothing was written`
         throw new HoldfastError({ code, message: `${failed}: ${message}` })
       }

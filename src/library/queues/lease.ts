@@ -86,7 +86,8 @@ export class Lease {
         this.failure = error
       },
     )
-    const settling: Promise<void> = Promise.all([this.settling, recorded]).then(() => {
+    const all: Promise<unknown> = this.settling === null ? recorded : Promise.all([this.settling, recorded])
+    const settling: Promise<void> = all.then(() => {
       if (this.settling === settling) this.settling = null
     })
     this.settling = settling

@@ -49,12 +49,14 @@ export function addTouchedRows(
   accesses: readonly RowAccess[],
   shardValue: string | undefined,
 ): void {
-  const readFields = new Set<string>()
+  const readFields = new Map<number, Set<string>>()
   for (const access of accesses) {
     const { statement, table, readIds, writtenIds } = access
     for (const name of namesReadBy(access, shardValue)) read.add(name)
-    for (const field of fieldsReadBy(statement, readIds)) readFields.add(`${table} ${field}`)
-    if (statement[0] !== 'Query' && !commutes(statement, (field) => readFields.has(`${table} ${field}`)))
+    const seen = readFields.get(table) ?? new Set()
+    readFields.set(table, seen)
+    for (const field of fieldsReadBy(statement, readIds)) seen.add(field)
+    if (statement[0] !== 'Query' && !commutes(statement, seen))
       for (const id of writtenIds) written.add(rowName(table, id, shardValue))
   }
 }
@@ -63,17 +65,16 @@ export function addTouchedRows(
  * Whether the change only increments fields that the attempt has not read. Such changes commute, and taking turns for
  * them would serialize all writers of a hot counter.
  */
-function commutes(change: RowChange, isSeen: (field: string) => boolean): boolean {
+function commutes(change: RowChange, seen: ReadonlySet<string>): boolean {
   const { method, options } = partsOf(change)
   const { changes = {}, increments = [], returning } = options
   const onlyAdds = method === 'Update' && returning === undefined && Object.keys(changes).length === 0
-  return onlyAdds && !isSeen(ALL_FIELDS) && !increments.some(([field]) => isSeen(field))
+  return onlyAdds && !seen.has(ALL_FIELDS) && !increments.some(([field]) => seen.has(field))
 }
 
 /** The fields on which the result of a statement may depend. */
 function fieldsReadBy(statement: Statement, ids: readonly string[] | null): readonly string[] {
   if (ids === null) return [ALL_FIELDS]
   if (statement[0] !== 'Query') return []
-  const [, , , [, options]] = statement
-  return (options as QueryOptions | undefined)?.fields ?? [ALL_FIELDS]
+  return (statement[3][1] as QueryOptions | undefined)?.fields ?? [ALL_FIELDS]
 }

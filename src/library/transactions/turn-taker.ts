@@ -97,7 +97,8 @@ export class TurnTaker {
     const contended = [...written].filter((name) => turns.isInUse(name))
     // With two contended rows, a turn for one of them would be wasted.
     const row = contended.length === 1 ? contended[0] : undefined
-    for (const name of read) turns.predictionsOf(this.#code)?.delete(name)
+    const predictions = turns.predictionsOf(this.#code)
+    if (predictions !== undefined) for (const name of read) predictions.delete(name)
     if (row !== undefined) {
       const trigger = read.has(row) ? row : read.values().find((name) => isFilterOn(name, tableOf(row)))
       if (trigger !== undefined) turns.predict(this.#code, trigger, { row, attemptMs })
