@@ -175,7 +175,8 @@ function integer<Value>(option: string, value: Value): Value {
 export function encodeCommand(args: readonly Argument[]): ByteString[] {
   if (!Array.isArray(args) || args.length === 0)
     throw invalidArgument('a command is an array that starts with its name')
-  return Array.from(args, encodeArgument)
+  // Spreading turns the holes of a sparse array into values, which are refused.
+  return [...args].map(encodeArgument)
 }
 
 export function encodeArgument(value: Argument): ByteString {

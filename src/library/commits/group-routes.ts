@@ -40,7 +40,8 @@ export class GroupRoutes {
   }
 
   routeOfChanges(changes: readonly RowChange[]): number {
-    for (const { table, rows } of changes.map(partsOf)) {
+    for (const change of changes) {
+      const { table, rows } = partsOf(change)
       const field = this.#shardKeys.get(table)
       const tenant = field ? firstTenantOf(rows, field) : undefined
       if (tenant !== undefined) return this.routeOfTenant(tenant)

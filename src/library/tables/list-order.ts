@@ -26,13 +26,16 @@ export function inListOrder(
 }
 
 function sortByKeys(ids: readonly unknown[], rows: Row[], names: readonly string[]): Row[] {
-  const textIn = (key: unknown): string =>
-    isPlainObject(key) ? JSON.stringify(names.map((name) => textOf(key[name]))) : textOf(key)
-  const positions = new Map<string, number>()
-  for (let at = ids.length - 1; at >= 0; at--) positions.set(textIn(ids[at]), at)
+  const comparableIn = (key: unknown): string | number =>
+    isPlainObject(key) ? JSON.stringify(names.map((name) => comparableOf(key[name]))) : comparableOf(key)
+  const positions = new Map<string | number, number>()
+  for (let at = ids.length - 1; at >= 0; at--) positions.set(comparableIn(ids[at]), at)
   const isComposite = isPlainObject(ids[0])
   return rows
-    .map((row) => ({ row, at: positions.get(textIn(isComposite ? row : row[names[0] as string])) ?? 0 }))
+    .map((row) => ({
+      row,
+      at: positions.get(comparableIn(isComposite ? row : row[names[0] as string])) ?? 0,
+    }))
     .sort((left, right) => left.at - right.at)
     .map(({ row }) => row)
 }
@@ -51,19 +54,20 @@ function keyNamesOf(
   }
   if (declaration !== UNTYPED && Object.hasOwn(rows[0] as Row, 'id')) return ['id']
   // A Milvus client may have given the primary key any name, but each row has a listed value in it.
-  const listed = new Set(ids.map(textOf))
+  const listed = new Set(ids.map(comparableOf))
   const [name, ...others] = Object.keys(rows[0] as Row).filter((field) =>
-    rows.every((row) => listed.has(textOf(row[field]))),
+    rows.every((row) => listed.has(comparableOf(row[field]))),
   )
   const agrees = (other: string): boolean =>
-    rows.every((row) => textOf(row[other]) === textOf(row[name as string]))
+    rows.every((row) => comparableOf(row[other]) === comparableOf(row[name as string]))
   return name !== undefined && others.every(agrees) ? [name] : null
 }
 
 /** Equal for a number and the bigint of the same value, and for a Date and the string that it is stored as. */
-function textOf(value: unknown): string {
+function comparableOf(value: unknown): string | number {
   if (typeof value === 'string') return `"${value}`
-  if (Number.isSafeInteger(value)) return String(value)
+  if (Number.isSafeInteger(value)) return value as number
   if (isDate(value)) return `"${value.toJSON()}`
-  return typeof value === 'bigint' || Number.isInteger(value) ? String(BigInt(value as number)) : ''
+  if (typeof value !== 'bigint' && !Number.isInteger(value)) return ''
+  return Number.isSafeInteger(Number(value)) ? Number(value) : String(BigInt(value as number))
 }

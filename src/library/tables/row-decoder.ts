@@ -44,9 +44,10 @@ export function createRowDecoder(
   { fields, strictFields, follower }: Declaration,
 ): RowDecoder | null {
   if (fields.length === 0 && strictFields === null) return null
+  const declared = new Set(strictFields)
   return (row, selected) => {
     if (strictFields !== null && (selected === undefined || !wholeKeys.has(selected)))
-      for (const name of Object.keys(row)) if (!strictFields.includes(name)) Reflect.deleteProperty(row, name)
+      for (const name in row) if (!declared.has(name)) Reflect.deleteProperty(row, name)
     for (const field of fields) {
       const { name } = field
       if (selected !== undefined && !selected.includes(name) && !selected.includes('*')) continue
