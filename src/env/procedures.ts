@@ -3,13 +3,11 @@
  * operator, and may be faulty, so the host records which call is running and attributes each error to the call that caused it.
  */
 
-import type { ByteString } from '../base/bytes.ts'
-
 /** One call of a procedure. It also owns the timers and promises that its code creates, which may outlive it. */
 export type ProcedureRun = {
   readonly procedure: string
-  /** The encoded argument. With `procedure`, it identifies the call when it is sent again. */
-  readonly argument: ByteString
+  /** Covers the database, the tenant and the argument. With `procedure`, it identifies the call when it is sent again. */
+  readonly identity: string
   /** Receives an exception or a rejection that the code has not handled. Returns false if that is too late to fail the call. */
   onUnhandled(error: unknown): boolean
   /** Fails the call whatever its code does next. `problem` continues a sentence that starts with the procedure's name. */

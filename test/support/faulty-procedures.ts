@@ -38,6 +38,11 @@ export const exits = faulty(() => {
 })
 export const returnsFunction = faulty(() => spin)
 export const leavesRejection = faulty(() => void Promise.reject(new Error('stray')))
+/** The busy wait ends the round's slice, so the node defers the insert. */
+export const forgetsAwait = faulty((tx) => {
+  for (const endMs = performance.now() + 10; performance.now() < endMs;);
+  void tx.table('counters').insert([{ id: 1, n: 0 }])
+})
 export const throwsInMicrotask = faulty(() =>
   queueMicrotask(() => {
     throw new Error('stray')

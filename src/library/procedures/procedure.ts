@@ -32,7 +32,7 @@ import type { RunStatement } from '../tables/table-calls.ts'
 import { withDeclaration } from '../tables/tables.ts'
 import { type Named, TransactionTables } from '../transactions/transaction-tables.ts'
 import { checkUnknownOptions } from '../unknown-options.ts'
-import { promiseOf } from '../when-settled.ts'
+import { andThen, promiseOf } from '../when-settled.ts'
 
 const NO_KEYS = new Proxy({}, { get: () => async () => refuseKeys() }) as Transaction['keys']
 
@@ -89,7 +89,7 @@ export function procedure<
 class Scope {
   readonly #handles = new Map<string, Collection>()
   readonly #tables: TransactionTables
-  /** The session of the latest call, which tells the followers how a migration has changed a table's fields. */
+  /** The session of the latest statement that has returned. The rounds of several calls can interleave. It tells the followers how a migration has changed a table's fields. */
   #latest: ProcedureSession | undefined
 
   constructor(tables: Readonly<Record<string, HandleOptions>>, relations: unknown) {
@@ -110,9 +110,12 @@ class Scope {
   }
 
   transactionOf(session: ProcedureSession): Transaction {
-    this.#latest = session
     const opened = new Map<string, unknown>()
-    const run: RunStatement = (statement) => session.run(statement)
+    const run: RunStatement = (statement) =>
+      andThen(session.run(statement), (result) => {
+        this.#latest = session
+        return result
+      })
     const table = (given: Named): never => {
       const name = nameOf(given)
       if (!opened.has(name))

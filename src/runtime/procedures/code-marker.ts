@@ -4,9 +4,8 @@
  */
 
 import { crc32 } from 'node:zlib'
-import type { ByteString } from '../../base/bytes.ts'
 
-const [OWNER, CALL, ARGUMENT, STRETCH, CELLS] = [0, 1, 2, 3, 4]
+const [OWNER, CALL, CHECKSUM, STRETCH, CELLS] = [0, 1, 2, 3, 4]
 const NO_OWNER = 0
 
 /** The `owner` of the code that belongs to no call, such as a timer that the module starts when it is loaded. */
@@ -17,12 +16,12 @@ export type CodeOwner = {
   readonly owner: number
   /** The serial number of the call. */
   readonly call: number
-  /** The `checksumOf` the call's argument. */
-  readonly argument: number
+  /** The `checksumOf` the call's `identity`. */
+  readonly checksum: number
 }
 
-export function checksumOf(argument: ByteString): number {
-  return crc32(argument) | 0
+export function checksumOf(identity: string): number {
+  return crc32(identity) | 0
 }
 
 export class CodeMarker {
@@ -35,11 +34,11 @@ export class CodeMarker {
   }
 
   /** A new stretch begins only after the thread has run its own code, so an endless chain of callbacks is one stretch. */
-  enter({ owner, call, argument }: CodeOwner): void {
+  enter({ owner, call, checksum }: CodeOwner): void {
     const cells = this.#cells
     if (Atomics.load(cells, OWNER) === NO_OWNER) Atomics.add(cells, STRETCH, 1)
     Atomics.store(cells, CALL, call)
-    Atomics.store(cells, ARGUMENT, argument)
+    Atomics.store(cells, CHECKSUM, checksum)
     Atomics.store(cells, OWNER, owner)
   }
 
@@ -53,6 +52,6 @@ export class CodeMarker {
     const owner = load(OWNER)
     return owner === NO_OWNER
       ? null
-      : { owner, call: load(CALL), argument: load(ARGUMENT), stretch: load(STRETCH) }
+      : { owner, call: load(CALL), checksum: load(CHECKSUM), stretch: load(STRETCH) }
   }
 }

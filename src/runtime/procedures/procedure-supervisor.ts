@@ -118,17 +118,17 @@ export class ProcedureSupervisor {
   }
 
   /** A restart delays every reader of this node. The second one that a procedure causes therefore bans all of its calls. */
-  #blame({ owner, argument }: CodeOwner, problem: string): ProcedureFault {
+  #blame({ owner, checksum }: CodeOwner, problem: string): ProcedureFault {
     const procedure = this.module.procedures[owner - 1]?.name
     if (procedure === undefined) return this.#blameModule(`code outside its procedures ${problem}`)
     const nowMs = Date.now()
     const untilMs = nowMs + BAN_MINUTES * 60_000
     const bans = this.#bans.filter((ban) => ban.untilMs > nowMs)
     const isRepeated = bans.some((ban) => ban.procedure === procedure)
-    this.#bans = [...bans, { procedure, argument, problem: `${problem}, and was stopped`, untilMs }]
+    this.#bans = [...bans, { procedure, checksum, problem: `${problem}, and was stopped`, untilMs }]
     if (isRepeated) {
       const suspension = `is suspended for ${BAN_MINUTES} minutes, because the node had to stop it twice: it ${problem}`
-      this.#bans.push({ procedure, argument: null, problem: suspension, untilMs })
+      this.#bans.push({ procedure, checksum: null, problem: suspension, untilMs })
     }
     return this.#logged(`procedure '${procedure}' ${problem}`)
   }

@@ -18,7 +18,7 @@ const CALL_SHARE_MAX = 1 / 4
 /** The memory of a call is measured afresh once this many checks have not seen it, because other work has run meanwhile. */
 const UNSEEN_CHECKS_MAX = 8
 
-export type WatchdogSources = {
+type WatchdogSources = {
   readonly worker: Pick<Worker, 'getHeapStatistics'>
   readonly marker: CodeMarker
   readonly memoryLimitBytes: number

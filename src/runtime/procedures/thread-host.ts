@@ -19,10 +19,10 @@ const SLICE_MS = 4
 const REPORT_INTERVAL_MS = 10_000
 const RESOLVED = Promise.resolve()
 
-/** Keeps the calls of a procedure from running until the wall time `untilMs`: those with the checksum `argument`, or else all. */
+/** Keeps the calls of a procedure from running until the wall time `untilMs`: those with this `checksum`, or else all. */
 export type Ban = {
   readonly procedure: string
-  readonly argument: number | null
+  readonly checksum: number | null
   readonly problem: string
   readonly untilMs: number
 }
@@ -66,7 +66,7 @@ export class ThreadHost implements ProcedureHost {
 
   /** Runs `load` so that the timers which the module starts belong to the module. */
   asModule<Result>(load: () => Result): Result {
-    return this.#contexts.run({ owner: MODULE_OWNER, call: 0, argument: 0, run: null }, load)
+    return this.#contexts.run({ owner: MODULE_OWNER, call: 0, checksum: 0, run: null }, load)
   }
 
   /** Each slice has an immediate of its own. The code of two rounds therefore never shares a run of the microtask queue. */
@@ -100,7 +100,7 @@ export class ThreadHost implements ProcedureHost {
   start(run: ProcedureRun, code: () => void): void {
     const owner = this.names.indexOf(run.procedure) + 1
     this.#lastCall = (this.#lastCall + 1) | 0
-    const context = { owner, call: this.#lastCall, argument: checksumOf(run.argument), run }
+    const context = { owner, call: this.#lastCall, checksum: checksumOf(run.identity), run }
     this.#started.set(run, context)
     this.#marker.enter(context)
     this.#contexts.run(context, code)
@@ -115,9 +115,9 @@ export class ThreadHost implements ProcedureHost {
   }
 
   refusalOf(run: ProcedureRun): string | null {
-    for (const { procedure, argument, problem, untilMs } of this.#bans)
+    for (const { procedure, checksum, problem, untilMs } of this.#bans)
       if (procedure === run.procedure && Date.now() < untilMs)
-        if (argument === null || argument === checksumOf(run.argument)) return problem
+        if (checksum === null || checksum === checksumOf(run.identity)) return problem
     return null
   }
 

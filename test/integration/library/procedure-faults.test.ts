@@ -54,6 +54,7 @@ test('a faulty call that returns control fails alone, without a restart', HANG, 
   }
   for (const name of ['leavesRejection', 'throwsInMicrotask'] as const)
     assert.equal((await amongInnocents(name))?.message, 'stray', name)
+  assert.equal((await amongInnocents('forgetsAwait'))?.code, 'uniqueViolation')
   assert.equal((await amongInnocents('overflowsStack'))?.name, 'RangeError')
   assert.match(String((await amongInnocents('overflowsInStatement'))?.message), /call stack|ran more than/)
 

@@ -47,7 +47,7 @@ type Deferred = PromiseWithResolvers<unknown> & { readonly task: Task<unknown> }
 
 export class CallRun implements ProcedureRun, ProcedureSession {
   readonly procedure: string
-  readonly argument: ByteString
+  readonly identity: string
   readonly savepoint: readonly number[]
   /** The job commands of the call, unless it has failed. */
   commands: (readonly ByteString[])[] = []
@@ -72,11 +72,12 @@ export class CallRun implements ProcedureRun, ProcedureSession {
 
   constructor(parts: BatchParts, scope: BatchScope, call: ProcedureCall) {
     this.procedure = call.name
-    this.argument = call.argument
     this.savepoint = savepointOf(parts.drafts)
     this.#parts = parts
     this.#call = call
     this.#granted = scope.procedureNamed(call.name)
+    // The ID of a table stands for its database.
+    this.identity = `${this.#granted?.tables.values().next().value?.id} ${call.tenant} ${call.argument}`
     if (this.#granted !== undefined)
       this.#statements = new CallStatements(scope, this.#granted, call, parts.drafts)
   }
@@ -136,7 +137,8 @@ export class CallRun implements ProcedureRun, ProcedureSession {
     }
     const deferred = { ...Promise.withResolvers<unknown>(), task }
     this.#deferred.push(deferred)
-    return deferred.promise
+    // An unhandled rejection has the async context in which it happened. That of a derived promise is the call's.
+    return deferred.promise.then((value) => value)
   }
 
   enqueue(queue: string, commands: readonly (readonly ByteString[])[]): void {
@@ -204,7 +206,7 @@ export class CallRun implements ProcedureRun, ProcedureSession {
 
   #decodeArgument(): unknown {
     try {
-      return decodeByteString(this.argument, ARGUMENT_BUDGET)
+      return decodeByteString(this.#call.argument, ARGUMENT_BUDGET)
     } catch (error) {
       throw this.#errorOf(fieldsOf(error))
     }
