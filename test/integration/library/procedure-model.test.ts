@@ -102,9 +102,9 @@ function watchFrames({ mock }: TestContext): () => number {
   const { add } = prototype
   const flushes = mock.method(prototype, 'flush').mock
   const frames: number[] = []
-  mock.method(prototype, 'add', function (this: ProcedureFrames, call: Parameters<typeof add>[0]) {
+  mock.method(prototype, 'add', function (this: ProcedureFrames, ...args: Parameters<typeof add>) {
     frames.push(flushes.callCount())
-    return add.call(this, call)
+    return add.apply(this, args)
   })
   return () => new Set(frames.splice(0)).size
 }
