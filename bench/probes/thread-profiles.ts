@@ -1,4 +1,4 @@
-/** Counts of function calls and promises, and CPU profiles of all threads of the processes that were started with `probeEnvironment()`. */
+/** Counts of function calls, promises and allocations, and CPU profiles of all threads of the processes that were started with `probeEnvironment()`. */
 import assert from 'node:assert/strict'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import type { Profiler, Runtime } from 'node:inspector'
@@ -64,6 +64,21 @@ export async function countCalls(pids: readonly number[], work: () => Promise<un
   return tally
 }
 
+/** Evaluates an expression in every thread, and adds up the results. A thread in which it is undefined adds nothing. */
+async function sumInThreads(pids: readonly number[], expression: string): Promise<number> {
+  let sum = 0
+  for (const { thread, result } of await ask<Runtime.EvaluateReturnType>(
+    pids,
+    'evaluate',
+    { expression },
+    'Runtime',
+  )) {
+    assert.equal(result?.exceptionDetails, undefined, `${thread} cannot evaluate ${expression}`)
+    sum += Number(result?.result.value ?? 0)
+  }
+  return sum
+}
+
 /** Runs in each thread. The function that it defines removes the hook, and returns the count. */
 const START_COUNTING = `{
   let count = 0
@@ -73,22 +88,20 @@ const START_COUNTING = `{
 
 /** Counts the promises that are created during `work`. Each `await` counts as one. */
 export async function countPromises(pids: readonly number[], work: () => Promise<unknown>): Promise<number> {
-  const evaluate = async (expression: string): Promise<number> => {
-    let sum = 0
-    for (const { thread, result } of await ask<Runtime.EvaluateReturnType>(
-      pids,
-      'evaluate',
-      { expression },
-      'Runtime',
-    )) {
-      assert.equal(result?.exceptionDetails, undefined, `${thread} cannot count promises`)
-      sum += Number(result?.result.value ?? 0)
-    }
-    return sum
-  }
-  await evaluate(START_COUNTING)
+  await sumInThreads(pids, START_COUNTING)
   await work()
-  return evaluate('globalThis.endPromiseCount?.()')
+  return sumInThreads(pids, 'globalThis.endPromiseCount?.()')
+}
+
+/** Measures the KiB that all threads allocate on their JavaScript heaps during `work`, including what is collected again. */
+export async function countAllocatedKib(
+  pids: readonly number[],
+  work: () => Promise<unknown>,
+): Promise<number> {
+  const total = "process.getBuiltinModule('node:v8').getHeapStatistics().total_allocated_bytes"
+  await sumInThreads(pids, `void (globalThis.allocatedBefore = ${total})`)
+  await work()
+  return (await sumInThreads(pids, `${total} - (globalThis.allocatedBefore ?? 0)`)) / 1024
 }
 
 /** The JavaScript heap of each thread. `usedMib` includes garbage. */
