@@ -1,7 +1,5 @@
-/** What the comparisons share on the command line: their flags, the choice of a build, and the output of their results. */
+/** What the comparisons share on the command line: their flags, and the output of their results. */
 import { numberOption } from '../../tools/number-option.ts'
-import { checkoutOf } from '../../tools/previous-release.ts'
-import { PROJECT_ROOT } from '../../tools/source-files.ts'
 import { renderLoads } from '../reports/comparison.ts'
 import type { Loads } from '../reports/rounds.ts'
 import { type Comparison, saveRun, startRun } from '../results.ts'
@@ -25,14 +23,6 @@ export function commonFlags(rounds: number, seconds: number) {
 
 export function numberList(name: string, list: string): number[] {
   return list.split(',').map((text) => numberOption(name, text))
-}
-
-export type Build = { readonly name: string; readonly checkout: string }
-
-/** This checkout, and then the release or the path that `--before` names. */
-export function buildsOf(before: string | undefined): Build[] {
-  const current = { name: HOLDFAST, checkout: PROJECT_ROOT }
-  return before === undefined ? [current] : [current, { name: before, checkout: checkoutOf(before) }]
 }
 
 export type Benchmark = {
