@@ -18,6 +18,7 @@ type Scenario = {
   readonly db: Database
   /** Sends a frame of one member as a user with `GRANTS`. Resolves with its result, or with the name or kind of its error. */
   readonly send: (...member: unknown[]) => Promise<unknown>
+  readonly sendFrame: (members: readonly unknown[]) => Promise<unknown>
   readonly values: (table: string) => Promise<unknown[]>
 }
 
@@ -69,8 +70,10 @@ function scenario(title: string, script: (scenario: Scenario, t: TestContext) =>
         origin,
         keys: node.openKeySession(),
       })
+      const sendFrame: Scenario['sendFrame'] = (members) =>
+        execute('rowCommits', [members], { database: '', requestId: null, signal: undefined })
       const send: Scenario['send'] = (...member) =>
-        execute('rowCommits', [[member]], { database: '', requestId: null, signal: undefined }).then(
+        sendFrame([member]).then(
           (reply) => (reply as { answers: unknown[][] }).answers[0]?.[1],
           (error: Error & { kind?: string; code?: unknown }) =>
             error.kind ??
@@ -78,7 +81,7 @@ function scenario(title: string, script: (scenario: Scenario, t: TestContext) =>
         )
       const values: Scenario['values'] = async (table) =>
         (await db.tables.get(table).query({ limit: 10 })).map(({ n }) => n)
-      await script({ db, send, values }, t)
+      await script({ db, send, sendFrame, values }, t)
     }),
   )
 }
@@ -168,4 +171,13 @@ scenario('malformed bytes and headers fail alone', async ({ db, send, values }, 
     () => db.tables.get('own').update([1], { n: increment(1) }),
   )
   assert.deepEqual([results, await values('own')], [['parameterInvalid', 1], [1]])
+})
+
+scenario('a frame with more encoded bytes than a handle sends is refused', async ({ sendFrame, values }) => {
+  const member = ['change', encodeIfPlain([...update('own'), 'x'.repeat(60_000)]), null]
+  await assert.rejects(
+    sendFrame(Array.from({ length: 18 }, () => member)),
+    /frame have at most 1048576 bytes/,
+  )
+  assert.deepEqual(await values('own'), [0])
 })

@@ -52,22 +52,25 @@ const NO_KEYS = { checks: [], commands: [] }
 const VALUE_BYTES_MIN = 5
 /** Every encoded statement is longer. That bounds the entries of a header, which the views search for each statement. */
 const STATEMENT_BYTES_MIN = 16
+/** The members may be decoded before the call has a memory lease, and one byte can describe a value. A handle sends less than half of this. */
+const ENCODED_BYTES_MAX = 1024 * 1024
 
 export function commitOperations(context: OperationContext): CommitOperations {
   return {
     async rowCommits(sent, assumed) {
       checkMembers(sent)
+      const encodedBytes = sent.reduce((sum, member) => sum + (bytesOf(member)?.length ?? 0), 0)
+      if (encodedBytes > ENCODED_BYTES_MAX)
+        throw invalidArgument(`the encoded statements of a frame have at most ${ENCODED_BYTES_MAX} bytes`)
       const caller = context.tables
       let decoded: RowRequest[][] | undefined
       const decode = (): RowRequest[][] => (decoded ??= decodeRows(caller, sent))
       const hasHeaders = sent.every(hasHeader)
       const rows = hasHeaders ? sent.map((member) => rowsOfHeader(caller, member)) : decode()
       const members: MemberRequest[] = []
-      let encodedBytes = 0
       for (let at = 0; at < sent.length; at++) {
         const member = sent[at] as SentMember
         const bytes = bytesOf(member)
-        encodedBytes += bytes?.length ?? 0
         const request = requestOfMember(context, member, rows[at] as RowRequest[], hasHeaders ? bytes : null)
         if ('rows' in request) members.push(request)
         else if (sent.length === 1) return { answers: [['done', request]] }

@@ -115,7 +115,9 @@ export class TurnTaker {
     // After a second conflict, the filters on the written tables count as written, as in "count, then insert".
     const tables = number === 1 ? [] : [...new Set(Array.from(written, tableOf))]
     const filters = [...read].filter((name) => tables.some((table) => isFilterOn(name, table)))
-    if (number === 2 && filters.length > 0) this.release()
+    // A turn that was taken before a read covers only one row.
+    const lacksRows = number === 1 && written.values().some((name) => this.#turn?.has(name) === false)
+    if (lacksRows || (number === 2 && filters.length > 0)) this.release()
     return this.#wait((this.#turn ??= this.#turns.acquire(read, new Set([...written, ...filters]))))
   }
 

@@ -58,7 +58,7 @@ function settledTable(call: Call, catalog: Tables, request: RowRequest): Table |
 
 /** Returns the only shard of an entry, or null if the gateway would need the statement's values to find its shards or its keys. */
 function routeOf(table: Table, { method }: RowRequest, { kind, encoded }: MemberRequest): Route | null {
-  if (method !== 'Query' && isLinked(table)) return null
+  if (table.hasDroppedPartitions || (method !== 'Query' && isLinked(table))) return null
   // A transaction's insert repeats the keys that its preview has generated.
   const mayNeedKeys = method === 'Upsert' || (method === 'Insert' && kind !== 'transaction')
   if (mayNeedKeys && idFieldOf(table.schema).isAutoId) return null
