@@ -56,7 +56,7 @@ export const GATE_SUITES: Readonly<Record<string, number>> = {
   workflows: 1,
   seeds: 502,
   soak: 34,
-  call_cost: 120,
+  call_cost: 170,
   nemesis: 55,
   core: Object.values(CORE_JOBS).reduce((sum, seconds) => sum + seconds, 0),
   small_nodes: 71,
