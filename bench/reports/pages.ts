@@ -83,12 +83,20 @@ function tenantSearchBlocks(): Record<string, string> {
   }
 }
 
+/** Procedures beside the same work as Holdfast's transactions, PostgreSQL's transactions and PL/pgSQL functions. */
+function procedureBlock(page: 'readme' | 'reference'): string {
+  const peers = ['transaction', POSTGRES, 'PL/pgSQL']
+  const ratios = page === 'readme' ? [] : peers.map((peer) => ['procedure', peer] as const)
+  return block('procedures', (loads) => [renderFigure(loads, 'perSecond', ratios)], 'procedures')
+}
+
 /** The complete text of each file, by its path in the repository. */
 export function renderPages(): ReadonlyMap<string, string> {
   const headline = readHeadline()
   const blocks: Readonly<Record<string, Readonly<Record<string, string>>>> = {
-    'README.md': { headline: renderHeadline(headline, 'readme') },
-    'docs/reference/performance.md': { headline: renderHeadline(headline, 'reference') },
+    'README.md': { headline: renderHeadline(headline, 'readme'), procedures: procedureBlock('readme') },
+    'docs/reference/performance.md': {
+ headline: renderHeadline(headline, 'reference'), procedures: procedureBlock('reference') },
     'bench/tables.md': tableBlocks(),
     'bench/vectors.md': tenantSearchBlocks(),
   }
