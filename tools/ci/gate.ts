@@ -30,7 +30,7 @@ export const CORE_JOBS: Readonly<Record<string, number>> = {
   'sim/mutants/*.test.ts': 14,
 
   // Random calls, compared with a model.
-  'test/integration/library/procedure-model.test.ts': 35,
+  'test/integration/library/procedure-model.test.ts': 53,
   'test/integration/tables/integrity-model.test.ts': 46,
   'test/integration/tables/relation-model.test.ts': 18,
   'test/integration/tables/row-model.test.ts': 36,
