@@ -96,7 +96,9 @@ export function renderPages(): ReadonlyMap<string, string> {
   const blocks: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     'README.md': { headline: renderHeadline(headline, 'readme'), procedures: procedureBlock('readme') },
     'docs/reference/performance.md': {
- headline: renderHeadline(headline, 'reference'), procedures: procedureBlock('reference') },
+      headline: renderHeadline(headline, 'reference'),
+      procedures: procedureBlock('reference'),
+    },
     'bench/tables.md': tableBlocks(),
     'bench/vectors.md': tenantSearchBlocks(),
   }
