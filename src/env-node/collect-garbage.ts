@@ -1,6 +1,6 @@
-/** Runs a full garbage collection on the calling thread. */
+/** Runs a garbage collection on the calling thread. */
 
-import { setFlagsFromString } from 'node:v8'
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { TRIM_BELOW_BYTES } from '../base/memory-plan.ts'
 import { trimArenas } from './load-addon.js'
@@ -25,6 +25,14 @@ export function collectGarbage(availableBytes: number): void {
     shrunkMs = performance.now()
   } else collect?.()
   application?.onNodeCollected()
+}
+
+/** Collects the young generation if it is more than half full. Call it before the thread waits, so that its next task runs without a pause. */
+export function collectYoungGarbage(): void {
+  const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space')
+  if (young === undefined || young.space_used_size < young.space_available_size) return
+  collect ??= obtainCollector()
+  collect?.({ type: 'minor' })
 }
 
 /** Call on the thread of an embedded node. */

@@ -22,6 +22,7 @@ import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_thread
 import { READ_PLANNER } from '../api/operations/reads/plan-read.ts'
 import { UNLEASED_BYTES_MAX } from '../base/memory-plan.ts'
 import { nodeMemory } from '../env-node/available-memory.ts'
+import { collectYoungGarbage } from '../env-node/collect-garbage.ts'
 import { pinDirectory, verifyFiles } from '../env-node/files/file-identity.ts'
 import { createPostingsFolder } from '../env-node/files/postings-folder.ts'
 import { createSpillFile, DescriptorCache } from '../env-node/files/spill-file.ts'
@@ -352,6 +353,8 @@ async function runCalls(task: Task<void>): Promise<void> {
   await host.procedures.host.drive(task)
   callingRounds -= 1
   sendAnswers()
+  // The round's objects have just become garbage, and the next round must wait for the WAL. A collection now is cheap, and delays no call.
+  if (callingRounds === 0) collectYoungGarbage()
   scheduleMailbox()
 }
 

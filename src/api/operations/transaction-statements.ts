@@ -39,7 +39,10 @@ export function statementRequest(caller: Namer, statement: Statement, drawn: Dra
     const read = relatedReadOf(caller, statement[3]?.[0] as RelatedRead, drawSeed)
     return { database: target.database, name: target.name, method, expected: use.expected, ...read }
   }
-  const { planner, output, compared } = rowReadOf(readArgumentsOf(statement), drawSeed)
+  const { planner, output, compared } = rowReadOf(
+    readArgumentsOf(statement, use.kind !== 'transaction'),
+    drawSeed,
+  )
   return {
     database: target.database,
     name: target.name,

@@ -28,13 +28,15 @@ export function inListOrder(
 function sortByKeys(ids: readonly unknown[], rows: Row[], names: readonly string[]): Row[] {
   const comparableIn = (key: unknown): string | number =>
     isPlainObject(key) ? JSON.stringify(names.map((name) => comparableOf(key[name]))) : comparableOf(key)
+  const [name] = names as [string]
+  if (rows.length === ids.length && rows.every((row, at) => row[name] === ids[at])) return rows
   const positions = new Map<string | number, number>()
   for (let at = ids.length - 1; at >= 0; at--) positions.set(comparableIn(ids[at]), at)
   const isComposite = isPlainObject(ids[0])
   return rows
     .map((row) => ({
       row,
-      at: positions.get(comparableIn(isComposite ? row : row[names[0] as string])) ?? 0,
+      at: positions.get(comparableIn(isComposite ? row : row[name])) ?? 0,
     }))
     .sort((left, right) => left.at - right.at)
     .map(({ row }) => row)

@@ -51,15 +51,16 @@ export function createRowDecoder(
     for (const field of fields) {
       const { name } = field
       if (selected !== undefined && !selected.includes(name) && !selected.includes('*')) continue
-      const stored = Object.hasOwn(row, name) ? row[name] : null
+      const found = row[name]
+      const stored = Object.hasOwn(row, name) ? found : null
       const value =
         stored === null
-          ? field.isOptional || (row[name] === null && follower?.acceptsNull(name))
+          ? field.isOptional || (found === null && follower?.acceptsNull(name))
             ? null
             : undefined
           : field.decode(stored)
       if (value === undefined) throw mismatch(table, field, `row ${String(row['id'])}`, stored)
-      row[name] = value
+      if (value !== found) row[name] = value
     }
     return row
   }

@@ -11,7 +11,7 @@ import { type ByteString, utf8ToBytes } from '../../../base/bytes.ts'
 import { showSize } from '../../../base/display/show-quantity.ts'
 import type { ProcedureRun } from '../../../env/procedures.ts'
 import { missingOnLeader } from '../../../server/views/procedure-module.ts'
-import { DataType, type Field, isVector } from '../../../state/tables/columns/schema.ts'
+import { DataType, isVector, type Schema } from '../../../state/tables/columns/schema.ts'
 import type { Task } from '../../../state/tables/common/task.ts'
 import { rollBack, savepointOf } from '../../../state/tables/executor/execute.ts'
 import type {
@@ -264,7 +264,7 @@ export class CallRun implements ProcedureRun, ProcedureSession {
   /** Whether a statement or its result could refer to memory that a draft or a view also uses, and that the function could change. */
   #sharesValues([method, name, operation]: Statement): boolean {
     if (method === 'Query' && operation === 'related') return true
-    return (this.#statements as CallStatements).tableNamed(name).schema.fields.some(holdsArrays)
+    return hasArrays((this.#statements as CallStatements).tableNamed(name).schema)
   }
 
   #requireRunning(): BatchParts {
@@ -287,8 +287,14 @@ export class CallRun implements ProcedureRun, ProcedureSession {
   }
 }
 
-function holdsArrays({ type }: Field): boolean {
-  return type === DataType.bytes || type === DataType.array || isVector(type)
+const schemasWithArrays = new WeakMap<Schema, boolean>()
+
+function hasArrays(schema: Schema): boolean {
+  return schemasWithArrays.getOrInsertComputed(schema, holdsArrays)
+}
+
+function holdsArrays({ fields }: Schema): boolean {
+  return fields.some(({ type }) => type === DataType.bytes || type === DataType.array || isVector(type))
 }
 
 function* withCopiedResult(task: Task<unknown>): Task<unknown> {

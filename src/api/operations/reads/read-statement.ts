@@ -12,14 +12,14 @@ export type ReadStatement = readonly [
   args: readonly unknown[],
 ]
 
-/** Checks the form of a transaction's read, and converts it for the planner. */
-export function readArgumentsOf({ 2: operation, 3: args }: ReadStatement): ReadArguments {
+/** Checks the form of a transaction's read, and converts it for the planner. Packing pays only for a result that `isSent`. */
+export function readArgumentsOf({ 2: operation, 3: args }: ReadStatement, isSent = true): ReadArguments {
   if (operation === 'related' || !READS.includes(operation) || !Array.isArray(args))
     throw invalidArgument(`a transaction reads with ${READS.join(', ')}`)
   const read: ReadArguments =
     operation === 'get'
       ? [operation, args[0], args[1], false]
-      : [operation, args[0], undefined, args[1] as MayPack]
+      : [operation, args[0], undefined, isSent && (args[1] as MayPack)]
   checkReadOptions(read)
   return read
 }

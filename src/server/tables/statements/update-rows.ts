@@ -5,14 +5,13 @@
  */
 
 import type { Table } from '../../../state/tables/catalog/tables.ts'
-import type { Field } from '../../../state/tables/columns/schema.ts'
 import { withoutKeyFields } from '../../../state/tables/columns/sharding.ts'
 import { type Amount, resolveIncrement } from '../../../state/tables/executor/increments.ts'
 import type { Assignment } from '../../../state/tables/executor/program.ts'
 import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { timeZoneOf } from '../../../state/tables/request/property-values.ts'
 import { cellAt } from '../../../state/tables/values/cells.ts'
-import { slotOfField, toBlock } from '../../../state/tables/values/row-block.ts'
+import { toBlock } from '../../../state/tables/values/row-block.ts'
 import { mergeEffects, type RowPlan } from './row-plan.ts'
 import { type RowsNamed, selectionIn, selectRows } from './select-rows.ts'
 import { type RowSource, writtenPartition } from './write-rows.ts'
@@ -40,10 +39,9 @@ export function resolveAssignment(
       timeZone: timeZoneOf(properties),
     }),
   )
-  const changes = row.values.map((values, slot) => values && cellAt(bySlot[slot] as Field, values, 0))
   const increments = amounts.map(({ 0: name, 1: by }) => resolveIncrement(schema, name, by))
-  // Give the array its final length now. Each row keeps a copy, which would overallocate if it had to grow.
-  for (const { field } of increments) changes.length = Math.max(changes.length, slotOfField(field) + 1)
+  // The array has a slot for every field. Each row keeps a copy, which would overallocate if it had to grow.
+  const changes = bySlot.map((field, slot) => row.values[slot] && cellAt(field, row.values[slot], 0))
   return { changes, increments }
 }
 

@@ -83,8 +83,19 @@ export class OwnRows {
     if (added.length > 0)
       this.#byValues.add(
         added.map((row) => row.keyIn(table)),
-        (id) => added.map((row) => row.hash(table, [id])),
+        (id) => hashesOf(table, added, [id]),
       )
-    return [...new Set(this.#byValues.find(watches))].flatMap((key) => latest.get(key) ?? [])
+    const rows: RowVersion[] = []
+    for (const key of this.#byValues.find(watches))
+      if (latest.has(key)) rows.push(latest.get(key) as RowVersion)
+    return rows
   }
+}
+
+function hashesOf(
+  table: TableLayout,
+  rows: readonly RowVersion[],
+  fields: readonly number[],
+): (number | null)[] {
+  return rows.map((row) => row.hash(table, fields))
 }

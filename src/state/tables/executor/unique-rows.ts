@@ -114,7 +114,9 @@ export function rivalsOf(draft: Draft, rows: readonly RowVersion[], rule: Unique
 function ownCandidates({ table, own }: Draft, rows: readonly RowVersion[], rule: UniqueRule): RowVersion[] {
   if (!isKeyRule(table, rule)) return own.candidates([watchOf(table, rows, rule)])
   const { latest } = own
-  return keysOfRows(table, rows).flatMap((key) => latest.get(key) ?? [])
+  return keysOfRows(table, rows)
+    .filter((key) => latest.has(key))
+    .map((key) => latest.get(key) as RowVersion)
 }
 
 function isKeyRule({ key }: TableLayout, { fields, folded, where }: UniqueRule): boolean {
