@@ -21,6 +21,7 @@ import type { Logger } from '../env/logger.ts'
 import { startGuarded } from '../env-node/exit-gate.ts'
 import type { FileIdentity } from '../env-node/files/file-identity.ts'
 import type { DirectoryFence } from '../env-node/locks/directory-fence.ts'
+import { turnQueue } from '../env-node/turn-queue.ts'
 import { WORKER_LIMITS } from '../env-node/worker-limits.ts'
 import { workerUrl } from '../env-node/worker-url.ts'
 import type { DirectAccess, ServedReads } from '../server/views/direct-reads.ts'
@@ -415,12 +416,12 @@ export class ThreadViews implements TableViews {
   #post(message: ToViewsThread, isUrgent = false): void {
     this.#worker ??= this.#takeEarly() ?? this.#start(false)
     this.#enqueue(message)
-    if (isUrgent) process.nextTick(() => this.#send())
-    else if (!this.#isSendDue) setImmediate(() => this.#send())
+    if (isUrgent) process.nextTick(this.#send)
+    else if (!this.#isSendDue) turnQueue.flushAfterTurn(this.#send)
     this.#isSendDue = true
   }
 
-  #send(): void {
+  readonly #send = (): void => {
     const messages = this.#messages
     const transfers = this.#transfers
     this.#messages = []

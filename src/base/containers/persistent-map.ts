@@ -5,16 +5,15 @@ import { slotOf } from '../key-slot.ts'
 const BUCKET_COUNT = 256
 
 export class PersistentMap<Value> {
+  /** Empty until the first change. */
   readonly #buckets: readonly (ReadonlyMap<string, Value> | undefined)[]
 
-  constructor(
-    buckets: readonly (ReadonlyMap<string, Value> | undefined)[] = Array.from({ length: BUCKET_COUNT }),
-  ) {
+  constructor(buckets: readonly (ReadonlyMap<string, Value> | undefined)[] = []) {
     this.#buckets = buckets
   }
 
   get(key: string): Value | undefined {
-    return this.#buckets[bucketOf(key)]?.get(key)
+    return this.#buckets.length === 0 ? undefined : this.#buckets[bucketOf(key)]?.get(key)
   }
 
   /** In no particular order. */
@@ -24,7 +23,8 @@ export class PersistentMap<Value> {
 
   /** Applies the changes in order. An undefined value deletes its key. */
   with(changes: readonly (readonly [string, Value | undefined])[]): PersistentMap<Value> {
-    const buckets = [...this.#buckets]
+    if (changes.length === 0) return this
+    const buckets = Array.from({ length: BUCKET_COUNT }, (_, at) => this.#buckets[at])
     for (const [at, ofBucket] of Map.groupBy(changes, ([key]) => bucketOf(key))) {
       const bucket = new Map(buckets[at])
       for (const [key, value] of ofBucket) {

@@ -204,11 +204,11 @@ export class Round {
           isOrdered: frame.kind === 'ordered',
           waitedMs: waitedMs >= LEASE_MS_MAX ? waitedMs : 0,
         })
-    const shards = this.#stores.map((one) => ({
-      pending:
-        one.attempt.isRead && one.pending.length > 0 ? one.pending.flatMap(({ batches }) => batches) : [],
-      holds: (one.holds = this.#queue.holds.on(one.shard)),
-    }))
+    const shards = this.#stores.map((one) => {
+      const pending = one.attempt.isRead ? one.pending.flatMap(({ batches }) => batches) : []
+      const holds = (one.holds = this.#queue.holds.on(one.shard))
+      return pending.length + holds.length === 0 ? null : { pending, holds }
+    })
     return { frames, shards }
   }
 
