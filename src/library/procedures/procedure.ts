@@ -34,6 +34,9 @@ import { type Named, TransactionTables } from '../transactions/transaction-table
 import { checkUnknownOptions } from '../unknown-options.ts'
 import { andThen, promiseOf } from '../when-settled.ts'
 
+/** A procedure keeps the table objects of at most this many databases. */
+const DATABASES_MAX = 1_024
+
 const NO_KEYS = new Proxy({}, { get: () => async () => refuseKeys() }) as Transaction['keys']
 
 /**
@@ -71,7 +74,15 @@ export function procedure<
   if (!Array.isArray(queues))
     throw invalidArgument('the option queues of procedure() must be an array of names')
   if (typeof run !== 'function') throw invalidArgument('procedure() takes its options and a function')
-  const scope = new Scope(tables as Record<string, HandleOptions>, relations)
+  const scopes = new Map<string, Scope>()
+  const addScope = (database: string): Scope => {
+    if (scopes.size === DATABASES_MAX) scopes.clear()
+    const scope = new Scope(tables as Record<string, HandleOptions>, relations)
+    scopes.set(database, scope)
+    return scope
+  }
+  // Building a scope validates the declarations, so a mistake fails the import of the module.
+  addScope('default')
   const code: ProcedureCode = {
     release: HOLDFAST_VERSION,
     tables: Object.entries(tables).map(([name, own]) => ({
@@ -79,13 +90,16 @@ export function procedure<
       constraints: declaredConstraintsOf(own as HandleOptions),
     })),
     queues: queues.map((name) => checkText('the name of a queue', name)),
-    run: (session, argument) => run(scope.transactionOf(session) as never, argument as Input),
+    run(session, argument) {
+      const scope = scopes.get(session.database) ?? addScope(session.database)
+      return run(scope.transactionOf(session) as never, argument as Input)
+    },
     errorOf: (fields) => new HoldfastError(fields),
   }
   return { [PROCEDURE_CODE]: code } as unknown as Procedure<Input, Result, T>
 }
 
-/** The declared tables of a procedure, which all its calls share. */
+/** The declared tables of a procedure in one database, which all its calls there share. Each database has its own history of renamed fields. */
 class Scope {
   readonly #handles = new Map<string, Collection>()
   readonly #tables: TransactionTables

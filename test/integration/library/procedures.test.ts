@@ -15,6 +15,7 @@ import {
   startNodeProcess,
   temporaryDirectory,
 } from '../holdfast-process.ts'
+import { succeeded } from '../milvus-client.ts'
 import { addUser, type GrantSpec, ROOT_PASSWORD, startRbacNode } from '../rbac-node.ts'
 
 const SHOP = join(import.meta.dirname, '../../support/shop-procedures.ts')
@@ -175,5 +176,36 @@ test(
       environment: { HOLDFAST_PASSWORD: ROOT_PASSWORD },
     })
     assert.match(top.out, /procedure accounts sendMail/)
+  },
+)
+
+test(
+  "a procedure uses the tables of its caller's database, and the renamed fields of each database",
+  HANG,
+  async (t) => {
+    const procedures = join(await temporaryDirectory(t), 'module.mjs')
+    await writeFile(
+      procedures,
+      `import { procedure } from 'holdfast/connect'
+    const tables = { notes: { schema: { title: 'string?' } } }
+    export const titleOf = procedure({ tables }, async (tx, id) => (await tx.table('notes').get([id]))[0].title)`,
+    )
+    const node = await startRbacNode(t, ['--procedures', procedures])
+    const { redis } = await readEndpointsJson(node.directory)
+    await succeeded(node.root.createDatabase({ db_name: 'other' }))
+    const url = `holdfast://:${ROOT_PASSWORD}@127.0.0.1:${redis.port}`
+    await using renamed = await connect(url)
+    await using other = await connect(`${url}/other`)
+    await (await renamed.tables.create('notes', { schema: { title: 'string?' } })).insert([
+      { id: 1, title: 'kept' },
+    ])
+    await renamed.tables.renameField('notes', 'title', 'heading')
+    await (await other.tables.create('notes', { schema: { heading: 'string' } })).insert([
+      { id: 1, heading: 'unrelated' },
+    ])
+    for (let round = 0; round < 2; round++) {
+      assert.equal(await other.procedures.call('titleOf', 1), null)
+      assert.equal(await renamed.procedures.call('titleOf', 1), 'kept')
+    }
   },
 )

@@ -56,6 +56,8 @@ export type CallsRequest = {
   readonly calls: readonly ProcedureCall[]
   /** The procedures that the calls name. */
   readonly procedures: readonly ProcedureInfo[]
+  /** The database of the tables, which the caller's connection has chosen. */
+  readonly tableDatabase: string
   /** The Redis database of the queues. */
   readonly database: number
   /** Throws if the table lacks one of the declared constraints. */
@@ -87,9 +89,8 @@ export class ProcedureCaller {
   }
 
   get targets(): OfTable[] {
-    return this.#request.procedures.flatMap(({ tables }) =>
-      tables.map(({ name }) => ({ database: '', name })),
-    )
+    const { procedures, tableDatabase: database } = this.#request
+    return procedures.flatMap(({ tables }) => tables.map(({ name }) => ({ database, name })))
   }
 
   run(record: RecordCall): Promise<CallsResult> {
