@@ -29,18 +29,17 @@ export async function replayBackup(
   const { host, port } = target.address
   const connection = new RespConnection(openSocket({ host, port }, target.tls)).setTimeout(ANSWER_TIMEOUT_MS)
   let skipped = 0
-  const callUnlessPresent = async (words: readonly string[]): Promise<void> => {
+  const call = async (words: readonly string[]): Promise<void> => {
     const reply = await connection.call(words).catch((error: Error) => {
       // The key has expired since the backup.
-      if (words[0] === 'RENAMENX' && hasMarker(error.message, 'noSuchKey')) return 0
+      if (words[0]?.startsWith('RENAME') === true && hasMarker(error.message, 'noSuchKey')) return 0
       throw error
     })
-    if ((words[0] === 'SET' && reply === null) || (words[0] === 'RENAMENX' && reply === 0)) skipped += 1
+    if ((words[0] === 'SET' && reply === null) || (words[0]?.startsWith('RENAME') === true && reply === 0))
+      skipped += 1
   }
   const send = (commands: readonly (readonly string[])[]): Promise<unknown> =>
-    Promise.all(
-      commands.map((words) => (prefix === '' ? callUnlessPresent(words) : connection.call(words))),
-    ).catch((cause: Error) => {
+    Promise.all(commands.map(call)).catch((cause: Error) => {
       throw storageError('connectionLost', {
         message: `writing to the node at ${showAddress(target.address)} failed: ${cause.message}`,
         cause,

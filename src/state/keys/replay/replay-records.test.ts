@@ -5,6 +5,7 @@ import { createMachineHost } from '../../../../test/support/machine-host.ts'
 import type { ByteString } from '../../../base/bytes.ts'
 import { createKvMachine } from '../machine.ts'
 import type { Reply } from '../reply.ts'
+import { slotOf } from '../slot.ts'
 import { RecordReplay } from './replay-records.ts'
 
 const NOW_MS = 1_000_000
@@ -61,5 +62,31 @@ test('replaying the records recreates the same keys under new names', () => {
       }
     }
     assert.equal(replay.keys, from.call('dbsize'))
+  }
+})
+
+test('a key is whole and has its expiry whenever the replay stops', () => {
+  const from = makeHost()
+  for (let at = 0; at < 600; at++) {
+    from.call('hset', 'hash', `field ${at}`, 'value')
+    from.call('rpush', 'list', `item ${at}`)
+  }
+  for (const key of ['hash', 'list']) from.call('pexpireat', key, String(NOW_MS + 1_000))
+  for (const prefix of ['old:', '{old}', null]) {
+    const to = makeHost()
+    const replay = new RecordReplay(prefix, null)
+    const stateOf = (key: string, length: string): Reply[] =>
+      [length, 'pexpiretime'].map((ask) => to.call(ask, `${prefix ?? ''}${key}`))
+    const states = new Set<string>()
+    for (const [name = '', ...args] of [
+      ...from.records().flatMap((one) => replay.commandsFor(one)),
+      ...replay.finish(),
+    ]) {
+      if (name.startsWith('RENAME')) assert.equal(slotOf(args[0] as string), slotOf(args[1] as string))
+      to.call(name.toLowerCase(), ...args)
+      states.add(stateOf('hash', 'hlen').join()).add(stateOf('list', 'llen').join())
+    }
+    assert.deepEqual([...states], ['0,-2', `600,${NOW_MS + 1_000}`])
+    assert.equal(to.call('dbsize'), 2)
   }
 })

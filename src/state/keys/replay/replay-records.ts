@@ -2,6 +2,9 @@
  * Turns records back into the commands that create their keys under other names, to restore keys from a backup into a
  * running cluster. Pure.
  *
+ * A key that takes several commands is built under a temporary name and then renamed, so an interrupted replay leaves no part of it
+ * under its new name.
+ *
  * Records must come in key order, so key records precede member records. The replay holds the key records of all large
  * aggregates, and the pages of one list, stream or queue at a time.
  */
@@ -60,8 +63,8 @@ export class RecordReplay {
   #selected = 0
 
   /**
-   * A null `prefix` restores only absent keys, under their own names. Each then ends with a SET NX or a RENAMENX, so that it
-   * appears complete or not at all. `scope`: the scope of the records' group. Records of slots that it does not serve are skipped.
+   * A null `prefix` restores only absent keys, under their own names. `scope`: the scope of the records' group. Records of slots that
+   * it does not serve are skipped.
    */
   constructor(prefix: ByteString | null, scope: Scope | null, clockOffsetMs = 0) {
     this.#offset = { clockOffsetMs }
@@ -76,7 +79,7 @@ export class RecordReplay {
 
   /**
    * Returns the commands for one record. Execute them in order, on a connection that starts in database 0. With a prefix,
-   * they replace any existing key with the same name.
+   * they replace any existing key with the same name. The rename of a key that has expired fails, because its temporary key is gone.
    */
   commandsFor(record: KeyValue): readonly Command[] {
     if (isKeyRecord(record.key)) return this.#replayKey(record)
@@ -105,10 +108,12 @@ export class RecordReplay {
     this.#keys += 1
     if (recordType(record) === ValueType.string) {
       const expireMs = recordExpireMs(record)
-      const set: Command =
-        this.#prefix === null
-          ? ['SET', keyOfKeyRecord(owner.key), stringValue(record), 'NX']
-          : ['SET', this.#nameOf(owner), stringValue(record)]
+      const set = [
+        'SET',
+        this.#newNameOf(owner),
+        stringValue(record),
+        ...(this.#prefix === null ? ['NX'] : []),
+      ]
       return this.#select(owner, [
         expireMs === NO_EXPIRY ? set : [...set, 'PXAT', String(toWallMs(expireMs, this.#offset))],
       ])
@@ -120,7 +125,7 @@ export class RecordReplay {
 
   #replayMember(owner: KeyValue, prefix: ByteString, { key, value }: KeyValue): readonly Command[] {
     const type = recordType(owner.value)
-    const [name, field] = [this.#nameOf(owner), fieldOfMemberKey(key)]
+    const [name, field] = [this.#temporaryNameOf(owner), fieldOfMemberKey(key)]
     let add: Command =
       type === ValueType.hash ? ['HSET', name, field, memberValue(value)] : ['SADD', name, field]
     if (type === ValueType.sortedSet) {
@@ -151,22 +156,19 @@ export class RecordReplay {
 
   #replayWhole(owner: KeyValue, pages: Map<ByteString, ByteString>): readonly Command[] {
     const stored = { name: keyOfKeyRecord(owner.key), database: databaseOfKeyRecord(owner.key) }
-    const name = this.#nameOf(owner)
+    const name = this.#temporaryNameOf(owner)
     const commands = replayAggregate(pages.set(owner.key, owner.value), stored, name, this.#offset)
     return this.#select(owner, [['DEL', name], ...commands, ...this.#complete(owner)])
   }
 
   #complete(owner: KeyValue): readonly Command[] {
-    if (this.#prefix !== null) return this.#expire(owner)
-    const name = this.#nameOf(owner)
-    return [...this.#expire(owner), ['RENAMENX', name, keyOfKeyRecord(owner.key)], ['DEL', name]]
-  }
-
-  #expire(owner: KeyValue): readonly Command[] {
+    const [name, newName] = [this.#temporaryNameOf(owner), this.#newNameOf(owner)]
     const expireMs = recordExpireMs(owner.value)
-    return expireMs === NO_EXPIRY
-      ? NONE
-      : [['PEXPIREAT', this.#nameOf(owner), String(toWallMs(expireMs, this.#offset))]]
+    const expire =
+      expireMs === NO_EXPIRY ? NONE : [['PEXPIREAT', name, String(toWallMs(expireMs, this.#offset))]]
+    return this.#prefix === null
+      ? [...expire, ['RENAMENX', name, newName], ['DEL', name]]
+      : [...expire, ['RENAME', name, newName]]
   }
 
   #select(owner: KeyValue, commands: readonly Command[]): readonly Command[] {
@@ -176,9 +178,13 @@ export class RecordReplay {
     return [['SELECT', String(database)], ...commands]
   }
 
-  #nameOf(owner: KeyValue): ByteString {
-    const prefix = this.#prefix ?? `holdfast-restore:{${this.#tagOf(partitionOf(owner.key))}}`
-    return prefix + keyOfKeyRecord(owner.key)
+  #newNameOf(owner: KeyValue): ByteString {
+    return (this.#prefix ?? '') + keyOfKeyRecord(owner.key)
+  }
+
+  #temporaryNameOf(owner: KeyValue): ByteString {
+    const newName = this.#newNameOf(owner)
+    return `holdfast-restore:{${this.#tagOf(slotOf(newName))}}${newName}`
   }
 
   /** A hash tag in the slot, because a key can be renamed only within its group. */
