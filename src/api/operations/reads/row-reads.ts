@@ -135,13 +135,23 @@ function lookupRead(
 }
 
 function queryRead(options: Omit<OrderedQuery, 'after'>, mayPack: MayPack, drawSeed: DrawSeed): RowRead {
-  return readOf(options, mayPack, (call, table, projection) => {
-    const skip = largeOffsetOf(options)
-    const query = skip > 0 ? { ...options, offset: 0 } : identifyRow(table, options)
-    const request = planQuery(table, query, projection)
-    const filter = withSeed({ u32: () => drawSeed(call) }, request.filter)
-    return planRowQuery(table, filter === request.filter ? request : { ...request, filter }, skip)
-  })
+  return readOf(options, mayPack, (call, table, projection) =>
+    planSeeded(call, table, options, projection, drawSeed),
+  )
+}
+
+function planSeeded(
+  call: PlanContext,
+  table: Table,
+  options: OrderedQuery,
+  projection: Projection,
+  drawSeed: DrawSeed,
+): RowPlan {
+  const skip = largeOffsetOf(options)
+  const query = skip > 0 ? { ...options, offset: 0 } : identifyRow(table, options)
+  const request = planQuery(table, query, projection)
+  const filter = withSeed({ u32: () => drawSeed(call) }, request.filter)
+  return planRowQuery(table, filter === request.filter ? request : { ...request, filter }, skip)
 }
 
 function countRead(options: Filter, drawSeed: DrawSeed): RowRead {

@@ -5,12 +5,13 @@
  */
 
 import type { Table } from '../../../state/tables/catalog/tables.ts'
+import type { Field } from '../../../state/tables/columns/schema.ts'
 import { withoutKeyFields } from '../../../state/tables/columns/sharding.ts'
 import { type Amount, resolveIncrement } from '../../../state/tables/executor/increments.ts'
 import type { Assignment } from '../../../state/tables/executor/program.ts'
 import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { timeZoneOf } from '../../../state/tables/request/property-values.ts'
-import { cellAt } from '../../../state/tables/values/cells.ts'
+import { type Cell, cellAt } from '../../../state/tables/values/cells.ts'
 import { toBlock } from '../../../state/tables/values/row-block.ts'
 import { mergeEffects, type RowPlan } from './row-plan.ts'
 import { type RowsNamed, selectionIn, selectRows } from './select-rows.ts'
@@ -32,7 +33,7 @@ export function resolveAssignment(
 ): Assignment {
   const { schema, properties } = table
   const { bySlot } = tableLayoutOf(table)
-  const row = toBlock(
+  const { values } = toBlock(
     source(withoutKeyFields(schema), {
       autoId: 'refused',
       isPartial: true,
@@ -41,7 +42,11 @@ export function resolveAssignment(
   )
   const increments = amounts.map(({ 0: name, 1: by }) => resolveIncrement(schema, name, by))
   // The array has a slot for every field. Each row keeps a copy, which would overallocate if it had to grow.
-  const changes = bySlot.map((field, slot) => row.values[slot] && cellAt(field, row.values[slot], 0))
+  const changes = new Array<Cell | undefined>(bySlot.length)
+  for (let slot = 0; slot < values.length; slot++) {
+    const given = values[slot]
+    if (given !== undefined) changes[slot] = cellAt(bySlot[slot] as Field, given, 0)
+  }
   return { changes, increments }
 }
 

@@ -83,24 +83,26 @@ type Put = OperationOf<'put'>
 const NO_OPERATIONS: ArrayOperations = new Map()
 
 export function insertRows(source: RowSource, options: InsertOptions = {}): Planner {
-  return (_call, table) => {
-    const { schema, properties, shardCount } = table
-    const { partitionName = '' } = options
-    const autoId = isEnabled(properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
-    const rows = encodeGivenRows(source, schema, {
-      autoId,
-      isPartial: false,
-      timeZone: timeZoneOf(properties),
-    })
-    const partition = writtenPartition(table, partitionName)
-    const insertion = { table, rows, partition, options, parameters: ['Insert', partition] }
-    if (hasField(rows, tableLayoutOf(table).key)) return withGivenKeys(insertion, false)
-    // A generated key is never taken, so only a unique constraint can conflict.
-    const isFree = constraintsOf(table).unique.length === 0
-    return shardCount === 1 || hasCompositeKey(schema)
-      ? withIdsByShard(isFree ? { ...insertion, options: { ...options, onConflict: 'replace' } } : insertion)
-      : withSharedKeys(insertion)
-  }
+  return (_call, table) => planInsert(table, source, options)
+}
+
+function planInsert(table: Table, source: RowSource, options: InsertOptions): RowPlan {
+  const { schema, properties, shardCount } = table
+  const { partitionName = '' } = options
+  const autoId = isEnabled(properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
+  const rows = encodeGivenRows(source, schema, {
+    autoId,
+    isPartial: false,
+    timeZone: timeZoneOf(properties),
+  })
+  const partition = writtenPartition(table, partitionName)
+  const insertion = { table, rows, partition, options, parameters: ['Insert', partition] }
+  if (hasField(rows, tableLayoutOf(table).key)) return withGivenKeys(insertion, false)
+  // A generated key is never taken, so only a unique constraint can conflict.
+  const isFree = constraintsOf(table).unique.length === 0
+  return shardCount === 1 || hasCompositeKey(schema)
+    ? withIdsByShard(isFree ? { ...insertion, options: { ...options, onConflict: 'replace' } } : insertion)
+    : withSharedKeys(insertion)
 }
 
 export function upsertRows(source: RowSource, options: UpsertOptions = {}): Planner {

@@ -33,18 +33,30 @@ export type RowComparator = (left: number, right: number) => number
 export type OrderValue = null | boolean | number | bigint | string
 
 export function rowComparator(rows: Rows, keys: readonly OrderKey[]): RowComparator {
-  const steps = keys.map((key): RowComparator => {
-    const column = rows.columns.get(key.field) ?? assert.fail('the rows lack an ordering field')
-    const valueAt = orderValuesOf(column, key)
-    const values: OrderValue[] = []
-    for (let row = 0; row < column.length; row++) values.push(valueAt(row))
-    return (left, right) => compareOrderValues(values[left] ?? null, values[right] ?? null, key)
-  })
-  return (left, right) => {
-    let order = 0
-    for (let at = 0; at < steps.length && order === 0; at++) order = (steps[at] as RowComparator)(left, right)
-    return order
+  const values = keys.map((key) => allOrderValues(rows, key))
+  return (left, right) => compareRows(values, keys, left, right)
+}
+
+function allOrderValues({ columns }: Rows, key: OrderKey): OrderValue[] {
+  const column = columns.get(key.field) ?? assert.fail('the rows lack an ordering field')
+  const valueAt = orderValuesOf(column, key)
+  const values: OrderValue[] = []
+  for (let row = 0; row < column.length; row++) values.push(valueAt(row))
+  return values
+}
+
+function compareRows(
+  values: readonly OrderValue[][],
+  keys: readonly OrderKey[],
+  left: number,
+  right: number,
+): number {
+  let order = 0
+  for (let at = 0; at < keys.length && order === 0; at++) {
+    const own = values[at] as OrderValue[]
+    order = compareOrderValues(own[left] ?? null, own[right] ?? null, keys[at] as OrderKey)
   }
+  return order
 }
 
 /** The first `limit` of `count` rows, in order. Sorts at most twice the limit at a time. */

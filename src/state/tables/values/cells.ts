@@ -152,7 +152,9 @@ export function hashOfCell({ type }: Field, cell: Key): number {
 
 /** The distinct keys in the order of a view: integers by value, and strings by their UTF-8 bytes. */
 export function ascendingKeys(keys: readonly Key[]): readonly Key[] {
-  return keys.length < 2 ? keys : [...new Set(keys)].sort(compareKeyCells)
+  let at = 1
+  while (at < keys.length && compareKeyCells(keys[at - 1] as Key, keys[at] as Key) < 0) at += 1
+  return at >= keys.length ? keys : [...new Set(keys)].sort(compareKeyCells)
 }
 
 function compareKeyCells(left: Key, right: Key): number {
