@@ -75,8 +75,8 @@ test('a key is whole and has its expiry whenever the replay stops', () => {
   for (const prefix of ['old:', '{old}', null]) {
     const to = makeHost()
     const replay = new RecordReplay(prefix, null)
-    const stateOf = (key: string, length: string): Reply[] =>
-      [length, 'pexpiretime'].map((ask) => to.call(ask, `${prefix ?? ''}${key}`))
+    const stateOf = (key: string, length: string): string =>
+      JSON.stringify([length, 'pexpiretime'].map((ask) => to.call(ask, `${prefix ?? ''}${key}`)))
     const states = new Set<string>()
     for (const [name = '', ...args] of [
       ...from.records().flatMap((one) => replay.commandsFor(one)),
@@ -84,9 +84,9 @@ test('a key is whole and has its expiry whenever the replay stops', () => {
     ]) {
       if (name.startsWith('RENAME')) assert.equal(slotOf(args[0] as string), slotOf(args[1] as string))
       to.call(name.toLowerCase(), ...args)
-      states.add(stateOf('hash', 'hlen').join()).add(stateOf('list', 'llen').join())
+      states.add(stateOf('hash', 'hlen')).add(stateOf('list', 'llen'))
     }
-    assert.deepEqual([...states], ['0,-2', `600,${NOW_MS + 1_000}`])
+    assert.deepEqual([...states], ['[0,-2]', `[600,${NOW_MS + 1_000}]`])
     assert.equal(to.call('dbsize'), 2)
   }
 })
