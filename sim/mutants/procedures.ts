@@ -13,7 +13,7 @@ const SIMULATED: Readonly<Record<string, Bug>> = {
   'receipt-omitted': [
     { file: RETRIES, title: 'a lost reply gets the stored result' },
     GATEWAY,
-    'receipts: at < recording ? receipts : []',
+    'receipts: recording.has(shard) ? receipts : []',
     'receipts: []',
   ],
   'rows-kept-after-throw': [

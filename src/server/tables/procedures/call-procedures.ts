@@ -8,7 +8,7 @@
  */
 
 import { isBucketed } from '../../../base/buckets.ts'
-import { utf8ToBytes } from '../../../base/bytes.ts'
+import { type ByteString, utf8ToBytes } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { FEATURE_VERSIONS } from '../../../base/feature-versions.ts'
 import type { ErrorReply } from '../../../state/keys/reply.ts'
@@ -190,7 +190,7 @@ export class ProcedureCaller {
       kind: 'calls',
       catalogVersion,
       shards: attempts.all.map(
-        ({ shard, table, isParent, generatedKeys }, at): FrameShard => ({
+        ({ shard, table, isParent, generatedKeys }): FrameShard => ({
           shard,
           revision: planRevisionOf(table),
           reads: 'rows',
@@ -198,7 +198,7 @@ export class ProcedureCaller {
           mayHold: false,
           givenKeys: [],
           generatedKeys,
-          receipts: at < recording ? receipts : [],
+          receipts: recording.has(shard) ? receipts : [],
         }),
       ),
       members: [{ goal: 'write', statements: [], batch }],
@@ -208,13 +208,14 @@ export class ProcedureCaller {
   }
 
   /**
-   * Adds the shards that the calls can reach. Returns the number of those that the first call declares, which come first. They all
-   * get the receipt, because a retry may write other shards, and may pass a gateway whose module lists the tables in another order.
+   * Adds the shards that the calls can reach, and returns those that get the receipt. A retry may write other tables, and any table
+   * may be dropped before it. So every declared table gets the receipt, in the shards that its first call can reach.
    */
-  #addShards(attempts: ShardAttempts, procedures: ReadonlyMap<string, Resolved>): number {
+  #addShards(attempts: ShardAttempts, procedures: ReadonlyMap<string, Resolved>): Set<ByteString> {
     const call = this.#call
     const added = new Set<string>()
-    let recording = 0
+    const recording = new Set<ByteString>()
+    const covered = new Set<number>()
     for (const one of this.#request.calls) {
       const key = one.tenant === undefined ? one.name : `${bucketOf(one.tenant)}\0${one.name}`
       if (added.has(key)) continue
@@ -226,7 +227,8 @@ export class ProcedureCaller {
           attempts.on(call, table, number),
         ),
       )
-      recording ||= attempts.all.length
+      for (const { shard, table } of own) if (!covered.has(table.id)) recording.add(shard)
+      for (const { id } of tables) covered.add(id)
       if (call.crossSlotCalls.isObserving && one.tenant === undefined)
         call.crossSlotCalls.observe(own.map(({ table, shard }) => ({ table: table.name, shard })))
     }
