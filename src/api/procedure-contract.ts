@@ -25,8 +25,8 @@ export type ProcedureCode = {
 
 /** The node's side of one call. Each method throws a result of `errorOf`. */
 export interface ProcedureSession {
-  /** The database of the declared tables. */
-  readonly database: string
+  /** Equal for two calls if and only if their declared names refer to the same tables. */
+  readonly tableIds: string
   /** Executes a statement, and returns its result or a promise of it. It keeps no reference to the statement. */
   run(statement: Statement): unknown
   /** Adds the commands of a queue to the commit. */

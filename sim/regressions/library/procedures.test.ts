@@ -249,6 +249,50 @@ scenario('a signal drops a call that has not been sent', async ({ db, balances }
   assert.deepEqual(await balances(), [11, 10])
 })
 
+scenario(
+  'a signal drops a call that waits for a connection, and no other',
+  async ({ db, cluster, balances, wait }) => {
+    cluster.nodes[0]?.crash('reset', false)
+    await wait(100)
+    const controller = new AbortController()
+    const [dropped, kept] = [
+      db.procedures.call('echo', 1, { signal: controller.signal }),
+      db.procedures.call('echo', 2),
+    ]
+    await wait(100)
+    controller.abort({ code: 'abandoned' })
+    cluster.nodes[0]?.start()
+    assert.deepEqual(await outcomes([dropped, kept]), ['abandoned', 2])
+    assert.deepEqual(await balances(), [11, 10])
+  },
+)
+
+scenario(
+  'a retry applies no call again if the table of another call has been replaced',
+  async ({ db, balances, loseReply }) => {
+    const createThings = (): Promise<unknown> => db.tables.create('things', { schema: { n: 'integer' } })
+    await createThings()
+    loseReply(() => db.tables.drop('things').then(createThings))
+    assert.deepEqual(await Promise.all([db.procedures.call('script', []), db.procedures.call('echo', 1)]), [
+      [],
+      1,
+    ])
+    assert.deepEqual(await balances(), [11, 10])
+  },
+)
+
+scenario('calls that generate no keys soon use up few', async ({ db }) => {
+  const add = (length: number): Promise<number[]> =>
+    db.procedures.call(
+      'addEntries',
+      Array.from({ length }, () => ({ accountId: 1, cents: 1 })),
+    ) as Promise<number[]>
+  await add(200)
+  for (let call = 0; call < 50; call++) await add(0)
+  const [[first = 0], [second = 0]] = [await add(1), await add(1)]
+  assert.equal(second - first, 1)
+})
+
 scenario('a call is refused until the cluster has version 13', async ({ db, balances }, t) => {
   t.mock.property(FEATURE_VERSIONS, 'procedures', 99 as 13)
   await assert.rejects(db.procedures.call('echo', 1), { code: 'clusterVersionTooLow' })

@@ -9,6 +9,7 @@ import { MEMBER_BYTES_MAX } from '../../api/encoded-members.ts'
 import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { ProcedureCall } from '../../state/tables/executor/procedure-calls.ts'
+import { DropSignal } from '../abortable.ts'
 import { afterTick } from '../after-tick.ts'
 import type { NodeTransport } from '../transport.ts'
 import { FRAME_BYTES_MAX, isFinal, type Waiting } from './frame-sender.ts'
@@ -34,7 +35,7 @@ export class ProcedureFrames {
     this.#transport = transport
   }
 
-  /** If `signal` has aborted when the call's frame leaves, the call is dropped. */
+  /** If `signal` aborts before the call's frame has reached a node, the call is dropped. */
   add(call: ProcedureCall, signal: AbortSignal | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (call.argument.length > MEMBER_BYTES_MAX) this.flush()
@@ -49,9 +50,7 @@ export class ProcedureFrames {
   /** Sends the waiting calls, in one frame for each Raft group. */
   flush(): void {
     if (this.#held.length === 0) return
-    const held = this.#held.filter(
-      ({ signal, reject }) => signal?.aborted !== true || void reject(signal.reason),
-    )
+    const held = this.#held
     this.#held = []
     this.#heldBytes = 0
     this.#timer?.cancel()
@@ -83,15 +82,25 @@ export class ProcedureFrames {
   }
 
   /** Resolves once every call is settled. Never rejects. */
-  async #send(part: readonly Held[]): Promise<unknown> {
+  async #send(given: readonly Held[]): Promise<unknown> {
+    const part = given.filter(({ signal, reject }) => signal?.aborted !== true || void reject(signal.reason))
+    if (part.length === 0) return null
+    const signals = part.flatMap(({ signal }) => signal ?? [])
+    const drop = signals.length === 0 ? null : new DropSignal(AbortSignal.any(signals))
     let unanswered = part
     try {
       const calls = part.map(({ call }) => call)
-      const { answers, routes } = await this.#transport.call('procedureCalls', calls)
+      const { answers, routes } = await this.#transport.call(
+        'procedureCalls',
+        calls,
+        ...((drop ? [drop] : []) as []),
+      )
       if (routes !== undefined) this.#routes.learn({ routes, shardKeys: [] })
       for (const [at, answer] of answers.entries()) part[at]?.resolve(answer)
       unanswered = part.slice(answers.length)
     } catch (error) {
+      // An abort drops the whole unsent frame, so its other calls form a new one.
+      if (drop?.signal.aborted === true && error === drop.signal.reason) return this.#send(part)
       if (part.length === 1 || isFinal(error)) return part.map(({ reject }) => reject(error))
     }
     if (unanswered.length === 0) return null

@@ -34,8 +34,8 @@ import { type Named, TransactionTables } from '../transactions/transaction-table
 import { checkUnknownOptions } from '../unknown-options.ts'
 import { andThen, promiseOf } from '../when-settled.ts'
 
-/** A procedure keeps the table objects of at most this many databases. */
-const DATABASES_MAX = 1_024
+/** A procedure needs a scope for each database, and a new one whenever a name refers to another table. */
+const SCOPES_MAX = 1_024
 
 const NO_KEYS = new Proxy({}, { get: () => async () => refuseKeys() }) as Transaction['keys']
 
@@ -74,15 +74,10 @@ export function procedure<
   if (!Array.isArray(queues))
     throw invalidArgument('the option queues of procedure() must be an array of names')
   if (typeof run !== 'function') throw invalidArgument('procedure() takes its options and a function')
-  const scopes = new Map<string, Scope>()
-  const addScope = (database: string): Scope => {
-    if (scopes.size === DATABASES_MAX) scopes.clear()
-    const scope = new Scope(tables as Record<string, HandleOptions>, relations)
-    scopes.set(database, scope)
-    return scope
-  }
+  const createScope = (): Scope => new Scope(tables as Record<string, HandleOptions>, relations)
   // Building a scope validates the declarations, so a mistake fails the import of the module.
-  addScope('default')
+  createScope()
+  const scopes = new Map<string, Scope>()
   const code: ProcedureCode = {
     release: HOLDFAST_VERSION,
     tables: Object.entries(tables).map(([name, own]) => ({
@@ -91,7 +86,9 @@ export function procedure<
     })),
     queues: queues.map((name) => checkText('the name of a queue', name)),
     run(session, argument) {
-      const scope = scopes.get(session.database) ?? addScope(session.database)
+      if (scopes.size > SCOPES_MAX) scopes.clear()
+      const scope = scopes.get(session.tableIds) ?? createScope()
+      scopes.set(session.tableIds, scope)
       return run(scope.transactionOf(session) as never, argument as Input)
     },
     errorOf: (fields) => new HoldfastError(fields),
@@ -99,7 +96,7 @@ export function procedure<
   return { [PROCEDURE_CODE]: code } as unknown as Procedure<Input, Result, T>
 }
 
-/** The declared tables of a procedure in one database, which all its calls there share. Each database has its own history of renamed fields. */
+/** The table objects of a procedure. They learn how a table's fields were renamed, so only the calls on the same tables share them. */
 class Scope {
   readonly #handles = new Map<string, Collection>()
   readonly #tables: TransactionTables

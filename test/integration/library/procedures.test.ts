@@ -180,7 +180,7 @@ test(
 )
 
 test(
-  "a procedure uses the tables of its caller's database, and the renamed fields of each database",
+  "a procedure uses the tables of its caller's database, and the renamed fields of each table",
   HANG,
   async (t) => {
     const procedures = join(await temporaryDirectory(t), 'module.mjs')
@@ -207,5 +207,10 @@ test(
       assert.equal(await other.procedures.call('titleOf', 1), null)
       assert.equal(await renamed.procedures.call('titleOf', 1), 'kept')
     }
+    await renamed.tables.drop('notes')
+    await (await renamed.tables.create('notes', { schema: { heading: 'string' } })).insert([
+      { id: 1, heading: 'unrelated' },
+    ])
+    assert.equal(await renamed.procedures.call('titleOf', 1), null)
   },
 )

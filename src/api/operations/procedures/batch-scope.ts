@@ -5,7 +5,7 @@ import type { CallingRound } from '../../../server/views/procedure-module.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import type { Draft } from '../../../state/tables/executor/draft.ts'
 import type { CallBatch, KeyNeeds, ProcedureGrant } from '../../../state/tables/executor/procedure-calls.ts'
-import type { ProcedureCode } from '../../procedure-contract.ts'
+import type { ProcedureCode, ProcedureSession } from '../../procedure-contract.ts'
 
 /** A call that runs out of keys asks for this many times as many, because it may be in the middle of a long loop. */
 const KEYS_GROWTH = 4
@@ -14,6 +14,7 @@ const KEYS_GROWTH = 4
 export type Granted = {
   readonly code: ProcedureCode
   readonly tables: ReadonlyMap<string, Table>
+  readonly tableIds: ProcedureSession['tableIds']
   readonly queues: readonly string[]
   /** The most keys that one of its calls has generated or asked for, by table ID. */
   readonly keyCounts: Map<number, number>
@@ -89,6 +90,6 @@ export class BatchScope {
   #grant({ name, tables: ids, queues }: ProcedureGrant, code: ProcedureCode | undefined): void {
     const tables = new Map(ids.map(([alias, id]) => [alias, this.#tables.get(id)?.table as Table]))
     if (code?.tables.every((one) => tables.has(one.name)) && code.queues.every((one) => queues.includes(one)))
-      this.#granted.set(name, { code, tables, queues, keyCounts: new Map() })
+      this.#granted.set(name, { code, tables, tableIds: ids.join(), queues, keyCounts: new Map() })
   }
 }

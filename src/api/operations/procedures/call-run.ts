@@ -47,7 +47,7 @@ type Deferred = PromiseWithResolvers<unknown> & { readonly task: Task<unknown> }
 
 export class CallRun implements ProcedureRun, ProcedureSession {
   readonly procedure: string
-  readonly database: string
+  readonly tableIds: string
   readonly identity: string
   readonly savepoint: readonly number[]
   /** The job commands of the call, unless it has failed. */
@@ -77,10 +77,8 @@ export class CallRun implements ProcedureRun, ProcedureSession {
     this.#parts = parts
     this.#call = call
     this.#granted = scope.procedureNamed(call.name)
-    const table = this.#granted?.tables.values().next().value
-    this.database = table?.database ?? ''
-    // The ID of a table stands for its database.
-    this.identity = `${table?.id} ${call.tenant} ${call.argument}`
+    this.tableIds = this.#granted?.tableIds ?? ''
+    this.identity = `${this.tableIds} ${call.tenant} ${call.argument}`
     if (this.#granted !== undefined)
       this.#statements = new CallStatements(scope, this.#granted, call, parts.drafts)
   }

@@ -45,11 +45,13 @@ export async function meetNeeds(
   procedures: ReadonlyMap<string, Resolved>,
   { generated, undeclared }: KeyNeeds,
 ): Promise<void> {
+  for (const { info } of procedures.values())
+    estimates.get(info)?.forEach((estimate, at, own) => (own[at] = Math.max(DECAY * estimate, 1)))
   for (const [name, id, count] of generated) {
     const { info, tables } = procedures.get(name) as Resolved
     const own = estimates.get(info) ?? []
     const at = tables.findIndex((table) => table.id === id)
-    own[at] = Math.max(count, DECAY * (own[at] ?? 0), 1)
+    own[at] = Math.max(count, own[at] ?? 1)
     estimates.set(info, own)
   }
   const table = undeclared && tableWithId(call.catalog.known, undeclared[0])
