@@ -178,6 +178,35 @@ test('other code reads a hot row without a turn', () =>
     assert(counts.commits <= commits + 1, `the reader waited for ${counts.commits - commits} writers`)
   }))
 
+for (const isSignalled of [false, true])
+  test(`a reader with the code of a hot row's writers ${isSignalled ? 'and a signal never waits' : 'waits once, and briefly'}`, () =>
+    runConnected({ seed: 'wrapper', nodes: 1, node }, async ({ cluster: { scheduler }, connect, wait }) => {
+      const db = await connect()
+      const rows = await db.tables.create('rows', { schema: { n: 'integer', name: 'string' } })
+      await rows.insert([{ id: HOT, n: 0, name: 'hot' }])
+      const wrapped = (
+        body: (own: Pick<typeof rows, 'get' | 'update'>) => Promise<unknown>,
+      ): Promise<unknown> => db.transaction((tx) => body(tx.table(rows)))
+      const load = inLoops(50, 2, () =>
+        wrapped(async (own) => {
+          const [row] = await own.get([HOT])
+          await wait(100)
+          await own.update([HOT], { n: (row?.n ?? Number.NaN) + 1 })
+        }),
+      )
+      const signal = isSignalled ? new AbortController().signal : undefined
+      const waitsMs = []
+      for (let read = 0; read < 3; read++) {
+        await wait(500)
+        const startedMs = scheduler.nowMs
+        await wrapped((own) => own.get([HOT], { fields: ['name'], signal }))
+        waitsMs.push(Math.floor((scheduler.nowMs - startedMs) / 100) * 100)
+      }
+      assert.deepEqual(waitsMs, [isSignalled ? 0 : 1_000, 0, 0])
+      await load
+      assert.equal((await rows.getOne({ id: HOT })).n, 100)
+    }))
+
 test('a signal and a deadline end the wait for a hot row', () =>
   runConnected({ seed: 'impatient', nodes: 1, node }, async ({ cluster: { scheduler }, connect, wait }) => {
     const db = await connect()

@@ -5,18 +5,23 @@
  * attempt of every transaction. The handle therefore remembers which read has led a callback to write such a row, and the next
  * run of the same code takes its turn before that read. It holds no other turn while it waits, so turns cannot deadlock.
  *
- * Failure model: a wrong prediction costs a wait or an attempt, because the commit still validates every read.
+ * Failure model: a wrong prediction costs a short wait or an attempt, because the commit still validates every read. A wrapper
+ * gives different transactions the same code, so a prediction is suspended while some runs of its code only read.
  */
 
 import type { ClientEnv } from '../../client/client-env.ts'
 import type { Timer } from '../../env/clock.ts'
 import { unlessAborted } from '../abortable.ts'
 import { isFilterOn, type Touched, tableOf } from './touched-rows.ts'
-import type { Turn, Turns } from './turns.ts'
+import type { Prediction, Turn, Turns } from './turns.ts'
 
 /** A callback keeps its turn for this long, plus twice the time of its previous run. */
 const LEASE_MS_MIN = 500
 const LEASE_MS_MAX = 10_000
+/** A prediction may be wrong, so a callback waits at most this long before a read. If it then writes, it queues again. */
+const EARLY_WAIT_MS_MAX = 1_000
+/** A prediction is suspended for this long after a run has disproved it. */
+const SUSPENSION_MS = 10_000
 
 export class TurnTaker {
   /** The time that the first attempt has waited for its turn. */
@@ -64,6 +69,7 @@ export class TurnTaker {
     const predictions = this.#turns.predictionsOf(this.#code)
     const prediction = names.map((name) => predictions?.get(name)).find((one) => one !== undefined)
     if (prediction === undefined || !this.#turns.isHeld(prediction.row)) return null
+    if (prediction.suspendedUntilMs > this.#clock.monotonicMs()) return null
     return (this.#earlyWait ??= this.#waitEarly(prediction.row, prediction.attemptMs))
   }
 
@@ -72,7 +78,7 @@ export class TurnTaker {
     this.#signal?.throwIfAborted()
     const startedMs = this.#clock.monotonicMs()
     this.#turn = this.#turns.acquire(new Set(), new Set([row]))
-    if (await this.#wait(this.#turn)) this.startLease(attemptMs)
+    if (await this.#wait(this.#turn, EARLY_WAIT_MS_MAX)) this.startLease(attemptMs)
     else this.release()
     this.waitedMs = this.#clock.monotonicMs() - startedMs
     return this.#untilMs - this.#clock.monotonicMs()
@@ -98,16 +104,30 @@ export class TurnTaker {
     // With two contended rows, a turn for one of them would be wasted.
     const row = contended.length === 1 ? contended[0] : undefined
     const predictions = turns.predictionsOf(this.#code)
-    if (predictions !== undefined) for (const name of read) predictions.delete(name)
+    if (predictions !== undefined) this.#revise(predictions, { read, written })
     if (row !== undefined) {
       const trigger = read.has(row) ? row : read.values().find((name) => isFilterOn(name, tableOf(row)))
-      if (trigger !== undefined) turns.predict(this.#code, trigger, { row, attemptMs })
+      if (trigger !== undefined && predictions?.has(trigger) !== true)
+        turns.predict(this.#code, trigger, { row, attemptMs, suspendedUntilMs: 0 })
     }
     const own = this.#turn
     if (own === undefined) return written.values().some((name) => turns.isHeld(name))
     if (contended.every((name) => own.has(name))) return false
     this.release()
     return true
+  }
+
+  /** Suspends the predictions that the attempt has disproved. It removes the others of its reads, so that they can be made anew. */
+  #revise(predictions: Map<string, Prediction>, { read, written }: Touched): void {
+    const nowMs = this.#clock.monotonicMs()
+    for (const name of read) {
+      const prediction = predictions.get(name)
+      if (prediction === undefined) continue
+      const table = tableOf(prediction.row)
+      if (!written.values().some((row) => tableOf(row) === table))
+        prediction.suspendedUntilMs = nowMs + SUSPENSION_MS
+      else if (prediction.suspendedUntilMs <= nowMs) predictions.delete(name)
+    }
   }
 
   /** Waits for a turn after attempt `number` has conflicted or yielded. Returns false at the deadline, and rejects if the signal aborts. */
@@ -127,10 +147,10 @@ export class TurnTaker {
     this.#turn = undefined
   }
 
-  async #wait({ ready }: Turn): Promise<boolean> {
+  async #wait({ ready }: Turn, waitMsMax = Number.POSITIVE_INFINITY): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>()
     const leftMs = Math.max(0, this.#untilMs - this.#clock.monotonicMs())
-    const timer = this.#clock.setTimer(leftMs, () => resolve(false))
+    const timer = this.#clock.setTimer(Math.min(leftMs, waitMsMax), () => resolve(false))
     void ready.then(() => resolve(true))
     try {
       return await unlessAborted(this.#signal, () => promise)

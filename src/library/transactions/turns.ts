@@ -14,7 +14,7 @@ export type Turn = {
 }
 
 /** After a certain read, a callback has written the contended `row`. That attempt took `attemptMs`. */
-export type Prediction = { readonly row: string; readonly attemptMs: number }
+export type Prediction = { readonly row: string; readonly attemptMs: number; suspendedUntilMs: number }
 
 /** Limits the callbacks with predictions, and the predictions of each. */
 const PREDICTIONS_MAX = 256
