@@ -34,7 +34,7 @@ import type {
 } from '../frames/frame.ts'
 import { SPLIT_NOTE } from '../frames/notes.ts'
 import { type AtomicResult, sendAtomic } from '../frames/send-atomic.ts'
-import { receiptOf, recordReceipt } from '../frames/shard-steps.ts'
+import { receiptOf, recordOutcome } from '../frames/shard-steps.ts'
 import { checkJobs } from '../queue/commit-jobs.ts'
 import { keysOfCommand, requireWithinLimit } from '../queue/round-command.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
@@ -334,14 +334,12 @@ class Committer {
    */
   async #recordSplit(frame: Frame): Promise<FrameReply> {
     const { router } = this.#call
-    const [first] = frame.shards
     if (frame.keys?.tag) {
       const shards = frame.shards.map(({ shard }) => ({ shard, args: [] }))
       return replyOfAtomic(await sendAtomic(router, { ...keysOfCommand(frame, []), shards, mustSplit: true }))
     }
-    const [tag] = first?.receipts ?? []
-    const receipt = first && tag && (await recordReceipt(router, first.shard, tag, SPLIT_NOTE))
-    return receipt ? { kind: 'repeated', receipts: [receipt], replies: [] } : { kind: 'split' }
+    const receipts = await recordOutcome(this.#call, frame.shards, SPLIT_NOTE)
+    return receipts.length > 0 ? { kind: 'repeated', receipts, replies: [] } : { kind: 'split' }
   }
 }
 

@@ -28,10 +28,17 @@ export function fenceFormerTargets(
   receiptIn: ReceiptIn,
 ): Promise<Applied | undefined> {
   const current = tableNamed(catalog, databaseOf(call, target), target.name)
-  const formers = formerTargets(call, catalog, target)
-    .filter(({ collection: table }) => table !== current?.id)
-    .flatMap(({ collection: table }) => tableWithId(catalog, table) ?? [])
+  const formers = recentTargets(call, catalog, target).filter(({ id }) => id !== current?.id)
   return fenceTables(call, catalog, formers, receiptIn)
+}
+
+/** The existing tables to which the name refers, or has referred until recently. */
+export function recentTargets(call: Call, catalog: Tables, target: OfTable): Table[] {
+  const formers = formerTargets(call, catalog, target).map(({ collection }) =>
+    tableWithId(catalog, collection),
+  )
+  const current = tableNamed(catalog, databaseOf(call, target), target.name)
+  return [...new Set([current, ...formers])].filter((table) => table !== null)
 }
 
 /** The tables to which the name referred until recently. */

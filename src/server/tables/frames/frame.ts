@@ -113,7 +113,12 @@ export type FrameReply =
         | ErrorReply
     }
   /** The gateway must read the catalog and plan the frame, perhaps again. With `staleLease`, a job was checked before the fence of its lane. */
-  | { readonly kind: 'outdated' | 'staleLease'; readonly needs?: KeyNeeds }
+  | {
+      readonly kind: 'outdated' | 'staleLease'
+      readonly needs?: KeyNeeds
+      /** The slots of queues that have not answered the check of a procedure's jobs in time. */
+      readonly slowSlots?: readonly number[]
+    }
   /** A rebuild or a restore has frozen a shard. */
   | { readonly kind: 'frozen' }
   /** The frame cannot run as one unit, for example because its shards are in several Raft groups. */

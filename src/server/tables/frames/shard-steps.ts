@@ -5,7 +5,9 @@
  * Failure model: rejects with a `StorageError`. Nothing was written unless it is `outcomeUnknown`.
  */
 
+import { serialOf } from '../../../base/buckets.ts'
 import type { ByteString } from '../../../base/bytes.ts'
+import { tableWithId } from '../../../state/tables/catalog/tables.ts'
 import {
   type EncodedBatch,
   encodeRecordBatch,
@@ -19,9 +21,12 @@ import {
   type WriteGuards,
 } from '../../../state/tables/shard/guarded-write.ts'
 import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
+import { RECEIPT_EPOCH_MS } from '../../../state/tables/shard/request-receipts.ts'
+import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import { CHECKED_RECORDS_MAX } from '../../../state/tables/shard/written-keys.ts'
+import type { Call } from '../call/call.ts'
 import type { ShardRouter } from '../shards/shard-router.ts'
-import type { Receipt } from './frame.ts'
+import type { FrameShard, Receipt } from './frame.ts'
 
 export type ShardWrite = {
   readonly shard: ByteString
@@ -79,13 +84,35 @@ export async function findReceipt(
 }
 
 /** As `findReceipt`, but records `note` as the outcome of a new request, so that no delayed attempt of it can apply. */
-export function recordReceipt(
+function recordReceipt(
   router: Router,
   shard: ByteString,
   tag: RequestTag,
   note: ByteString,
 ): Promise<Receipt | null> {
   return earlierReceipt(router, shard, { request: { ...tag, result: 0 }, note })
+}
+
+/**
+ * Records `note` as the outcome of a frame that has written nothing. Returns the receipts of an earlier attempt instead, if one was
+ * applied. The receipt in the first shard is lost if its table has been dropped and created again since. So if that table is new, this
+ * also searches the older ones.
+ */
+export async function recordOutcome(
+  { router, clock, catalog }: Pick<Call, 'router' | 'clock' | 'catalog'>,
+  [first, ...others]: readonly FrameShard[],
+  note: ByteString,
+): Promise<Receipt[]> {
+  const tag = first?.receipts[0]
+  if (first === undefined || tag === undefined) return []
+  const idOf = ({ shard }: FrameShard): number => parseShardId(shard).collection
+  const createdMs = tableWithId(catalog.known, idOf(first))?.createdMs ?? 0
+  const isNew = clock.wallMs() - createdMs < 2 * RECEIPT_EPOCH_MS
+  const older = isNew ? others.filter((one) => serialOf(idOf(one)) < serialOf(idOf(first))) : []
+  const found = await Promise.all(older.map(({ shard, receipts }) => findReceipt(router, shard, receipts)))
+  const isApplied = found.some((receipt) => receipt !== null)
+  const receipts = isApplied ? found : [await recordReceipt(router, first.shard, tag, note)]
+  return receipts.filter((receipt) => receipt !== null)
 }
 
 async function earlierReceipt(

@@ -29,6 +29,8 @@ type Checked = { readonly cursors: readonly number[]; readonly errors: readonly 
 
 export class OutboxRelay {
   readonly #router: Pick<ShardRouter, 'askOutbox'>
+  /** An unanswered check for each slot that has been slow. */
+  readonly #probes = new Map<number, Promise<unknown>>()
 
   constructor(router: Pick<ShardRouter, 'askOutbox'>) {
     this.#router = router
@@ -42,6 +44,14 @@ export class OutboxRelay {
       false,
     )
     return { cursors, errors }
+  }
+
+  /** Waits until the slots that are known to be slow have answered again. Rejects if their group is unavailable. */
+  awaitSlots(slots: readonly number[], { areSlow }: { readonly areSlow: boolean }): Promise<unknown> {
+    const probe = (slot: number): Promise<unknown> =>
+      this.check(slot, [], []).finally(() => this.#probes.delete(slot))
+    if (areSlow) for (const slot of slots) this.#probes.getOrInsertComputed(slot, probe)
+    return Promise.all(slots.flatMap((slot) => this.#probes.get(slot) ?? []))
   }
 
   readFence(lane: Lane): Promise<number> {

@@ -32,6 +32,7 @@ import { authorized, isAuthorized } from '../call/authorize.ts'
 import type { Call, OfTable } from '../call/call.ts'
 import { changeReceipt } from '../call/request-tags.ts'
 import { awaitReplacement } from '../commits/await-replacement.ts'
+import { fenceTables, recentTargets } from '../commits/former-targets.ts'
 import { planAgain } from '../commits/plan-again.ts'
 import { resolveStatements } from '../commits/resolve-statements.ts'
 import { bindReferences } from '../constraints/define-references.ts'
@@ -43,7 +44,7 @@ import {
   type Sending,
 } from '../frames/frame.ts'
 import { answersOfNotes, noteOfAnswers } from '../frames/notes.ts'
-import { recordReceipt } from '../frames/shard-steps.ts'
+import { recordOutcome } from '../frames/shard-steps.ts'
 import { commandsOfCalls } from '../queue/called-frame.ts'
 import { deliverJobs } from '../queue/commit-jobs.ts'
 import { requireLoaded } from '../reads/read-rows.ts'
@@ -75,12 +76,18 @@ type RecordCall = (ended: EndedCall) => void
 
 /** A procedure may run any statement on its tables. `UpdateRows` needs only privileges that these need too. */
 const METHODS = ['Query', 'Insert', 'Upsert', 'Delete']
+/** A round waits this long for the check of its jobs. The time doubles for each attempt, so that a distant queue can answer too. */
+const CHECK_MS_MIN = 250
 
 export class ProcedureCaller {
   readonly #call: Call
   readonly #request: CallsRequest
   readonly #receipt: string
   #hadStaleLease = false
+  /** The keys that an earlier attempt has lacked, by table ID. Other frames may lower the shared estimate before the next one. */
+  readonly #lackedKeys = new Map<number, number>()
+  /** The number of rounds that have given up on the check of the jobs. */
+  #slowChecks = 0
 
   constructor(call: Call, request: CallsRequest) {
     this.#call = call
@@ -105,7 +112,12 @@ export class ProcedureCaller {
     const catalog = await call.catalog.read()
     const resolved = await resolveStatements(call, catalog, requests, async () => this.#receipt)
     if (resolved === null) return null
-    if (resolved.applied !== undefined) return this.#recorded([resolved.applied])
+    if (resolved.applied !== undefined) {
+      if (resolved.applied.note !== '') return this.#recorded([resolved.applied])
+      // Only the first table stores a long note.
+      const tables = recentTargets(call, catalog, this.targets[0] as OfTable)
+      return this.#recorded([(await fenceTables(call, catalog, tables, async () => this.#receipt)) ?? null])
+    }
     const procedures = new Map<string, Resolved>()
     let next = -METHODS.length
     for (const info of this.#request.procedures) {
@@ -114,6 +126,8 @@ export class ProcedureCaller {
       procedures.set(info.name, { info, tables })
     }
 
+    const queueSlots = this.#request.procedures.flatMap(({ queues }) => queues.map(slotOfQueue))
+    if (queueSlots.length > 0) await call.lease.lendTo(call.outbox.awaitSlots(queueSlots, { areSlow: false }))
     const attempts = new ShardAttempts()
     const frame = await this.#frameOf(attempts, procedures, catalog.version)
     const reply = await call.queues.submit(frame, call, sending)
@@ -126,6 +140,12 @@ export class ProcedureCaller {
     }
     this.#hadStaleLease ||= reply.kind === 'staleLease'
     if (reply.kind !== 'applied') {
+      for (const [, id, count] of reply.needs?.generated ?? [])
+        this.#lackedKeys.set(id, Math.max(count, this.#lackedKeys.get(id) ?? 0))
+      if (reply.slowSlots !== undefined) {
+        this.#slowChecks += 1
+        await call.lease.lendTo(call.outbox.awaitSlots(reply.slowSlots, { areSlow: true }))
+      }
       if (reply.needs !== undefined) await meetNeeds(call, procedures, reply.needs)
       return null
     }
@@ -176,16 +196,17 @@ export class ProcedureCaller {
         tables: declared.map((one, at) => [one.name, (tables[at] as Table).id] as const),
         queues,
       })),
-      newKeys: await allocateKeys(attempts, procedures, calls),
+      newKeys: await allocateKeys(attempts, procedures, calls, this.#lackedKeys),
       seed: call.random.u32(),
       database,
       readsFences: this.#hadStaleLease,
+      checkMsMax: CHECK_MS_MIN * 2 ** this.#slowChecks,
     }
     const receipts = [{ id: this.#receipt, delivery: null, catalogVersion }]
     const withJobs = [...procedures.values()].filter(({ info }) => info.queues.length > 0)
     // The jobs of a tenant go through the outbox of its bucket, so their queues may be in other Raft groups.
     const queues = withJobs.flatMap(({ info, tables }) => (isBucketed(tables[0]?.id ?? 0) ? [] : info.queues))
-    const slots = [...new Set(queues.map((queue) => slotOf(utf8ToBytes(queue))))]
+    const slots = [...new Set(queues.map(slotOfQueue))]
     return {
       kind: 'calls',
       catalogVersion,
@@ -247,14 +268,13 @@ export class ProcedureCaller {
    * delayed attempt from applying, and reveals an earlier one.
    */
   async #refuse(
-    { shards: [first] }: Frame,
+    { shards }: Frame,
     reply: Extract<FrameReply, { readonly kind: 'split' | 'keysFailed' }>,
   ): Promise<CallsResult> {
     const [{ router }, { calls }] = [this.#call, this.#request]
     const answers = calls.length > 1 ? [] : [this.#failureOf(reply)]
-    const { shard, receipts } = first as FrameShard
-    const earlier = await recordReceipt(router, shard, receipts[0] as never, noteOfAnswers(answers))
-    return earlier === null ? { answers, routes: router.bucketRoutes() } : this.#recorded([earlier])
+    const earlier = await recordOutcome(this.#call, shards, noteOfAnswers(answers))
+    return earlier.length === 0 ? { answers, routes: router.bucketRoutes() } : this.#recorded(earlier)
   }
 
   #failureOf(reply: Extract<FrameReply, { readonly kind: 'split' | 'keysFailed' }>): CallAnswer {
@@ -270,6 +290,10 @@ export class ProcedureCaller {
   #recorded(receipts: readonly ({ readonly note: string } | null)[]): CallsResult {
     return { answers: answersOfNotes(receipts.map((receipt) => receipt?.note ?? '')) }
   }
+}
+
+function slotOfQueue(queue: string): number {
+  return slotOf(utf8ToBytes(queue))
 }
 
 function outcomeOf(answer: CallAnswer): EndedCall['outcome'] {

@@ -19,10 +19,12 @@ const DECAY = 7 / 8
 /** The keys to allocate for one call of a procedure, by the position of the table among its declared ones. */
 const estimates = new WeakMap<ProcedureInfo, number[]>()
 
+/** `minimums` has the fewest keys to allocate in a table. */
 export async function allocateKeys(
   attempts: ShardAttempts,
   procedures: ReadonlyMap<string, Resolved>,
   calls: readonly ProcedureCall[],
+  minimums: ReadonlyMap<number, number>,
 ): Promise<CallBatch['newKeys']> {
   const counts = new Map<number, number>()
   for (const { name } of calls) {
@@ -33,7 +35,8 @@ export async function allocateKeys(
     })
   }
   const ranges: CallBatch['newKeys'][number][] = []
-  for (const [id, count] of counts) {
+  for (const [id, estimate] of counts) {
+    const count = Math.max(estimate, minimums.get(id) ?? 0)
     const own = attempts.all.filter(({ table }) => table.id === id)
     ranges.push([id, (await allocateRowIds(own, count)).firstKey, count])
   }

@@ -3,14 +3,16 @@
 import { FIRST_BUCKET_SLOT } from '../../../base/buckets.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { sleep } from '../../../env/clock.ts'
+import { slotOf } from '../../../state/keys/slot.ts'
 import { bucketOf } from '../../../state/tables/columns/sharding.ts'
-import type { MemberOutcome } from '../../../state/tables/executor/execute-round.ts'
+import type { MemberOutcome, RoundOutput } from '../../../state/tables/executor/execute-round.ts'
 import type { BatchOutcome } from '../../../state/tables/executor/procedure-calls.ts'
 import { explain } from '../../../state/tables/refusals/explain.ts'
 import { coverRanges } from '../../../state/tables/shard/given-keys.ts'
 import type { ReadContext } from '../call/call.ts'
 import type { Deferred, Frame, KeyCommand } from '../frames/frame.ts'
 import { checkJobs } from './commit-jobs.ts'
+import type { QueuedFrame } from './queued-frame.ts'
 import type { QueueSources } from './round-owner.ts'
 
 const POLL_MS = 20
@@ -47,8 +49,36 @@ export function commandsOfCalls({ commands }: BatchOutcome, database: number): K
   return commands.map(([, args]) => ({ args, database, member: 0 }))
 }
 
+/**
+ * Sets `withEffects` in each frame, and returns null. The round occupies its shards meanwhile, so it must not wait long for the group
+ * of a queue. After a frame's `checkMsMax`, this gives up, and returns the slots of the queues for each frame that is still waiting.
+ */
+export async function addEffectsOfCalls(
+  sources: Pick<QueueSources, 'outbox' | 'clock'>,
+  frames: readonly QueuedFrame[],
+  output: RoundOutput,
+): Promise<ReadonlyMap<QueuedFrame, { readonly slowSlots: readonly number[] }> | null> {
+  const waiting = new Map<QueuedFrame, { readonly slowSlots: readonly number[] }>()
+  let waitMs = 0
+  const added = frames.map(async (queued, at) => {
+    const outcome = output.frames[at]?.[0]
+    const commands = (outcome?.kind === 'done' && outcome.called?.commands) || []
+    waiting.set(queued, { slowSlots: [...new Set(commands.map(([, args]) => slotOf(args[1] ?? '')))] })
+    waitMs = Math.max(waitMs, queued.frame.members[0]?.batch?.checkMsMax ?? 0)
+    const frame = await withEffectsOfCalls(sources, queued.frame, outcome)
+    waiting.delete(queued)
+    return frame
+  })
+  const timeout = Promise.withResolvers<null>()
+  const timer = sources.clock.setTimer(waitMs, () => timeout.resolve(null))
+  const all = await Promise.race([Promise.all(added), timeout.promise]).finally(() => timer.cancel())
+  if (all === null) return waiting
+  for (const [at, queued] of frames.entries()) queued.withEffects = all[at] as Frame
+  return null
+}
+
 /** Adds to the frame what an ordinary one has from its gateway: the job commands of the calls, and the keys that they have chosen. */
-export async function withEffectsOfCalls(
+async function withEffectsOfCalls(
   { outbox }: Pick<QueueSources, 'outbox'>,
   frame: Frame,
   outcome: MemberOutcome | undefined,

@@ -31,7 +31,7 @@ import type { FrameShard } from '../frames/frame.ts'
 import { NO_KEYS, sendAtomic } from '../frames/send-atomic.ts'
 import { stepOf } from '../frames/shard-steps.ts'
 import { readContextOf, ShardAttempt } from '../store/shard-attempt.ts'
-import { withEffectsOfCalls } from './called-frame.ts'
+import { addEffectsOfCalls } from './called-frame.ts'
 import { confirmCommand, OWN_ERRORS, rejectUnlessApplied } from './confirm-command.ts'
 import { LEASE_MS_MAX, leaseFor } from './holds.ts'
 import type { QueuedFrame } from './queued-frame.ts'
@@ -149,9 +149,11 @@ export class Round {
         reader: isShared ? queue.sources.reader : context.reader,
         signal: context.signal,
       })
-      if (output !== null && this.#commands[0]?.[0]?.frame.kind === 'calls')
-        await this.#addEffectsOfCalls(output)
-      if (output === null) for (const { reply } of this.#commands.flat()) reply.resolve({ kind: 'outdated' })
+      const isCalling = output !== null && this.#commands[0]?.[0]?.frame.kind === 'calls'
+      const slow = isCalling ? await addEffectsOfCalls(queue.sources, this.#commands.flat(), output) : null
+      if (output === null || slow !== null)
+        for (const queued of this.#commands.flat())
+          queued.reply.resolve({ kind: 'outdated', ...slow?.get(queued) })
       else this.#propose(output)
     } catch (error) {
       this.#onExecutionFailed(error)
@@ -161,11 +163,6 @@ export class Round {
       for (const { shard } of this.#stores) queue.states.endExecution(shard)
       queue.advance()
     }
-  }
-
-  async #addEffectsOfCalls({ frames }: RoundOutput): Promise<void> {
-    for (const [at, queued] of this.#commands.flat().entries())
-      queued.withEffects = await withEffectsOfCalls(this.#queue.sources, queued.frame, frames[at]?.[0])
   }
 
   #open({ shard, revision }: FrameShard): Shard {

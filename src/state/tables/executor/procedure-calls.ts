@@ -57,6 +57,8 @@ export type CallBatch = {
   readonly database: number
   /** See `checkJobs`. */
   readonly readsFences: boolean
+  /** The longest time for which the round may wait for that check. */
+  readonly checkMsMax: number
 }
 
 /** What the gateway must prepare for the next frame. A call that has lacked it has no answer. */
