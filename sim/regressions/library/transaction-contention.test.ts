@@ -133,6 +133,23 @@ for (const [read, isSharded] of [
       assert(counts.attempts <= 512 + 64 + 8, `512 commits took ${counts.attempts} attempts`)
     }))
 
+test('runs that write nothing cost the other writers of a hot row no attempts', () =>
+  runConnected({ seed: 'declines', nodes: 1, node }, async ({ connect }) => {
+    const db = await connect()
+    const rows = await db.tables.create('rows', { schema: { n: 'integer' } })
+    await rows.insert([{ id: HOT, n: 0 }])
+    let [started, attempts] = [0, 0]
+    await inLoops(16, 20, () => {
+      const declines = ++started % 20 === 0
+      return db.transaction(async (tx) => {
+        attempts += 1
+        const { n } = await tx.table(rows).getOne({ id: HOT })
+        if (!declines) await tx.table(rows).update([HOT], { n: n + 1 })
+      })
+    })
+    assert(attempts < 1.25 * started, `${started} transactions took ${attempts} attempts`)
+  }))
+
 /** Runs `script` while 16 callers transfer from the hot account. */
 function besideTransfers(
   script: (

@@ -6,7 +6,7 @@
  * run of the same code takes its turn before that read. It holds no other turn while it waits, so turns cannot deadlock.
  *
  * Failure model: a wrong prediction costs a short wait or an attempt, because the commit still validates every read. A wrapper
- * gives different transactions the same code, so a prediction is suspended while some runs of its code only read.
+ * gives different transactions the same code, so a prediction is suspended once it has made a reader wait long.
  */
 
 import type { ClientEnv } from '../../client/client-env.ts'
@@ -20,8 +20,9 @@ const LEASE_MS_MIN = 500
 const LEASE_MS_MAX = 10_000
 /** A prediction may be wrong, so a callback waits at most this long before a read. If it then writes, it queues again. */
 const EARLY_WAIT_MS_MAX = 1_000
-/** A prediction is suspended for this long after a run has disproved it. */
+/** A prediction is suspended for this long after a run has waited in vain for at least `WASTED_MS_MIN`. */
 const SUSPENSION_MS = 10_000
+const WASTED_MS_MIN = 100
 
 export class TurnTaker {
   /** The time that the first attempt has waited for its turn. */
@@ -117,15 +118,15 @@ export class TurnTaker {
     return true
   }
 
-  /** Suspends the predictions that the attempt has disproved. It removes the others of its reads, so that they can be made anew. */
+  /** Suspends the predictions for which the attempt has waited long in vain. It removes the others of its reads, so that they can be made anew. */
   #revise(predictions: Map<string, Prediction>, { read, written }: Touched): void {
     const nowMs = this.#clock.monotonicMs()
     for (const name of read) {
       const prediction = predictions.get(name)
       if (prediction === undefined) continue
       const table = tableOf(prediction.row)
-      if (!written.values().some((row) => tableOf(row) === table))
-        prediction.suspendedUntilMs = nowMs + SUSPENSION_MS
+      const isWrong = !written.values().some((row) => tableOf(row) === table)
+      if (isWrong && this.waitedMs >= WASTED_MS_MIN) prediction.suspendedUntilMs = nowMs + SUSPENSION_MS
       else if (prediction.suspendedUntilMs <= nowMs) predictions.delete(name)
     }
   }
