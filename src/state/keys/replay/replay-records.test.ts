@@ -72,7 +72,7 @@ test('a key is whole and has its expiry whenever the replay stops', () => {
     from.call('rpush', 'list', `item ${at}`)
   }
   for (const key of ['hash', 'list']) from.call('pexpireat', key, String(NOW_MS + 1_000))
-  for (const prefix of ['old:', '{old}', null]) {
+  for (const prefix of ['old:', '{old}', 'old{', null]) {
     const to = makeHost()
     const replay = new RecordReplay(prefix, null)
     const stateOf = (key: string, length: string): string =>
@@ -83,10 +83,24 @@ test('a key is whole and has its expiry whenever the replay stops', () => {
       ...replay.finish(),
     ]) {
       if (name.startsWith('RENAME')) assert.equal(slotOf(args[0] as string), slotOf(args[1] as string))
+      if (prefix === 'old:')
+        assert(args[0]?.startsWith(prefix), 'a user may have only the keys of the prefix')
       to.call(name.toLowerCase(), ...args)
       states.add(stateOf('hash', 'hlen')).add(stateOf('list', 'llen'))
     }
     assert.deepEqual([...states], ['[0,-2]', `[600,${NOW_MS + 1_000}]`])
     assert.equal(to.call('dbsize'), 2)
   }
+})
+
+test('a key that has expired since the backup removes the key with its new name', () => {
+  const [from, to] = [makeHost(), makeHost()]
+  from.call('hset', 'gone', 'field', 'value')
+  from.call('pexpireat', 'gone', String(NOW_MS + 1))
+  to.call('hset', 'old:gone', 'field', 'stale')
+  // With this offset, the expiry lies a minute in the past.
+  const replay = new RecordReplay('old:', null, 60_000)
+  for (const [name = '', ...args] of from.records().flatMap((one) => replay.commandsFor(one)))
+    to.call(name.toLowerCase(), ...args)
+  assert.equal(to.call('dbsize'), 0)
 })

@@ -168,7 +168,7 @@ export class RecordReplay {
       expireMs === NO_EXPIRY ? NONE : [['PEXPIREAT', name, String(toWallMs(expireMs, this.#offset))]]
     return this.#prefix === null
       ? [...expire, ['RENAMENX', name, newName], ['DEL', name]]
-      : [...expire, ['RENAME', name, newName]]
+      : [...expire, ['DEL', newName], ['RENAME', name, newName]]
   }
 
   #select(owner: KeyValue, commands: readonly Command[]): readonly Command[] {
@@ -182,9 +182,12 @@ export class RecordReplay {
     return (this.#prefix ?? '') + keyOfKeyRecord(owner.key)
   }
 
+  /** It starts with the prefix, because the user may have no other keys, unless a brace in the prefix would then change its slot. */
   #temporaryNameOf(owner: KeyValue): ByteString {
-    const newName = this.#newNameOf(owner)
-    return `holdfast-restore:{${this.#tagOf(slotOf(newName))}}${newName}`
+    const slot = slotOf(this.#newNameOf(owner))
+    const marked = `holdfast-restore:{${this.#tagOf(slot)}}${keyOfKeyRecord(owner.key)}`
+    const prefixed = (this.#prefix ?? '') + marked
+    return slotOf(prefixed) === slot ? prefixed : marked
   }
 
   /** A hash tag in the slot, because a key can be renamed only within its group. */
