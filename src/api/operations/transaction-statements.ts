@@ -39,10 +39,7 @@ export function statementRequest(caller: Namer, statement: Statement, drawn: Dra
     const read = relatedReadOf(caller, statement[3]?.[0] as RelatedRead, drawSeed)
     return { database: target.database, name: target.name, method, expected: use.expected, ...read }
   }
-  const { planner, output, compared } = rowReadOf(
-    readArgumentsOf(statement, use.kind !== 'transaction'),
-    drawSeed,
-  )
+  const { planner, output, compared } = rowReadOf(readArgumentsOf(statement, use.isLocal !== true), drawSeed)
   return {
     database: target.database,
     name: target.name,

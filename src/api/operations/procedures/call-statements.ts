@@ -23,7 +23,7 @@ import { type Statement, statementRequest } from '../transaction-statements.ts'
 import { BY_NAME, type Use } from '../write-operations.ts'
 import type { BatchScope, Granted } from './batch-scope.ts'
 
-const IN_TRANSACTION: Use = { kind: 'transaction' }
+const IN_TRANSACTION: Use = { kind: 'transaction', isLocal: true }
 
 export class CallStatements {
   readonly givenKeys: BatchOutcome['givenKeys'][number][] = []
