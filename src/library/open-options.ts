@@ -5,6 +5,8 @@ export type NodeOptions = Omit<OpenOptions, 'onLog' | 'maxWaitMs' | 'procedures'
   /** An absolute path. */
   readonly procedures?: string | undefined
   readonly isTemporary?: boolean
+  /** See `StartRequest.isRestart`. */
+  readonly isRestart?: boolean
 }
 
 /** Flattens the options to text under names such as `listen.redis`, and omits the absent ones. */

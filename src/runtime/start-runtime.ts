@@ -75,6 +75,8 @@ export type RuntimeHost = {
   readonly isOffline?: boolean
   /** See `Disk.isTemporary`. */
   readonly isTemporary?: boolean
+  /** See `StartRequest.isRestart`. */
+  readonly isRestart?: boolean
   readonly versionLimit?: NodeOptions['versionLimit']
   /** See `NodeOptions.onOldVersion`. `directory` is locked. */
   readonly onOldVersion?: ((clusterVersion: number, directory: string) => void | Promise<void>) | undefined
@@ -146,7 +148,17 @@ async function start(
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
   const login = { password, allowsNoPassword: values['allow-no-password'], ...hostOptions(host, listeners) }
-  const takeover = await restoreIfAsked({ resolved, fence, processId, login, listeners, logger, defer })
+  const { isRestart = false } = host
+  const takeover = await restoreIfAsked({
+    resolved,
+    fence,
+    processId,
+    isRestart,
+    login,
+    listeners,
+    logger,
+    defer,
+  })
   const parts = { fence, logger, measurements, limits, watchdog, loop, redisGate: tls?.redis }
   const composed = composeWorld({ ...parts, ...worldSettings(values, host) })
   defer(() => composed.close())

@@ -5,6 +5,7 @@
  * Failure model: if a takeover fails, the waiting calls reject with its cause and the next call tries again. The loss of the
  * directory and a fatal error of this process's own node are permanent, so a fault cannot restart nodes for ever.
  */
+import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Endpoints, LogEntry } from '../../api/api.ts'
@@ -20,6 +21,7 @@ import {
 import { makeDirectory } from '../../runtime/make-directory.ts'
 import { hasFallback } from '../../runtime/restore/replace-data.ts'
 import { findOwner, type Greeting, type Owner, tryElectionLock } from '../../runtime/sharing/local-sockets.ts'
+import { WRITER_MARKER_FILE } from '../../storage/identity.ts'
 import type { NodeThread } from '../node-thread.ts'
 import { differingOptions, type NodeOptions } from '../open-options.ts'
 import { CLOSED } from '../transport.ts'
@@ -84,8 +86,7 @@ export class Election {
   /** Rejects after a permanent failure. A takeover must not create an empty database in place of a deleted one. */
   async verify(): Promise<void> {
     const [isLockDisplaced, isWalDisplaced] = await Promise.all(this.#database?.files.map(isDisplaced) ?? [])
-    // The owner replaces the WAL when it restores a backup after corruption.
-    if (isLockDisplaced === true || (isWalDisplaced === true && !hasFallback(this.#directory)))
+    if (isLockDisplaced === true || (isWalDisplaced === true && !mayReplaceWal(this.#directory)))
       this.#failure ??= new HoldfastError({
         code: 'dataDirectoryLost',
         message: `the data directory ${this.#directory} was deleted, moved or replaced while in use`,
@@ -114,7 +115,7 @@ export class Election {
       const unlock = this.#ownNode === null ? tryElectionLock(directory) : null
       if (unlock !== null) {
         await this.#startNode(unlock).catch(async (error: unknown) => {
-          if (--attemptsLeft === 0) throw error
+          if (--attemptsLeft === 0 || (error as HoldfastError).code === 'instanceReplaced') throw error
           await sleep(TAKEOVER_PAUSE_MS)
         })
         continue
@@ -182,7 +183,7 @@ export class Election {
     let thread: NodeThread | undefined
     try {
       thread = this.#candidate.createThread()
-      await thread.call('start', this.#candidate.options)
+      await thread.call('start', { ...this.#candidate.options, isRestart: this.#database !== null })
     } catch (error) {
       await Promise.resolve(thread?.close()).finally(unlock)
       throw error
@@ -203,6 +204,11 @@ export class Election {
   #log(level: LogEntry['level'], message: string, fields: LogEntry['fields'] = {}): void {
     this.#candidate.onLog({ level, message, fields: { directory: this.#directory, ...fields } })
   }
+}
+
+/** The owner replaces the WAL when it restores a backup after corruption, and with `restore-if-empty` when the directory is stale. */
+function mayReplaceWal(directory: string): boolean {
+  return hasFallback(directory) || existsSync(join(directory, WRITER_MARKER_FILE))
 }
 
 function explain(cause: unknown, directory: string): HoldfastError {

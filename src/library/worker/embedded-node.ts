@@ -90,6 +90,7 @@ export class EmbeddedNode {
       isPretty: true,
       listeners,
       isTemporary: options.isTemporary === true,
+      isRestart: options.isRestart === true,
       failsOnCorruption: this.#mayRestore,
       versionLimit: attached && (() => attached.version),
       onOldVersion: attached && ((version, directory) => refuseOlderProcesses(version, directory, logger)),

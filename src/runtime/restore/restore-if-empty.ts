@@ -38,6 +38,7 @@ export type StartupRestore = {
   /** The caller holds the directory's lock. */
   readonly fence: DirectoryFence
   readonly processId: number
+  readonly isRestart: boolean
   readonly login: PasswordOptions
   readonly listeners: Readonly<Record<'redis' | 'peer', boolean>>
   readonly logger: Logger
@@ -48,7 +49,7 @@ export type StartupRestore = {
 /** Gives the directory the location's newest data, or rejects. */
 export async function restoreIfEmpty(request: StartupRestore): Promise<Takeover> {
   await checkPorts(request)
-  const { resolved, fence, login, logger, defer } = request
+  const { resolved, fence, isRestart, login, logger, defer } = request
   const { 'backup-to': url, 'restore-cluster': wanted, 'node-id': nodeId } = resolved.values
   const allowsUnencrypted = resolved.values['allow-unencrypted-backups']
   const [clock, random] = [createNodeClock(), createNodeRandom()]
@@ -63,7 +64,16 @@ export async function restoreIfEmpty(request: StartupRestore): Promise<Takeover>
     const source = { store, codec: { compression: createNodeCompression(), key } }
     const takeover = await takeOver(
       { clock, random, logger, disk, replaceData: (fill) => replaceData(request, fill) },
-      { source, previousKey, nodeId, wanted, login, allowsUnencrypted, onProgress: logProgress(logger) },
+      {
+        source,
+        previousKey,
+        nodeId,
+        wanted,
+        isRestart,
+        login,
+        allowsUnencrypted,
+        onProgress: logProgress(logger),
+      },
     )
     defer(() => takeover.lease.close())
     return takeover

@@ -3,7 +3,9 @@
  * lease: see sim/backup/handover-scenarios.test.ts.
  */
 import assert from 'node:assert/strict'
+import { fork } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import { existsSync, globSync } from 'node:fs'
 import { cp, mkdir, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -109,20 +111,29 @@ for (const [name, settings] of [
     },
   )
 
-test('a snapshot outlasts its instance without a snapshot-store', OPTIONS, async (t) => {
-  const { start } = await prepare(t, {})
-  const first = await start()
-  const notes = await first.tables.create('notes', { schema: { body: 'string' } })
-  await notes.insert([{ id: 1, body: 'kept' }])
-  await first.snapshots.create('notes', 'before')
-  await until(async () => (await first.snapshots.describe('notes', 'before')).state === 'COMMITTED')
-  await notes.delete([1])
-  await first.close()
+test(
+  'a snapshot outlasts its instance without a snapshot-store, and a successor deletes it',
+  OPTIONS,
+  async (t) => {
+    const { start, store } = await prepare(t, {})
+    const first = await start()
+    const notes = await first.tables.create('notes', { schema: { body: 'string' } })
+    await notes.insert([{ id: 1, body: 'kept' }])
+    await first.snapshots.create('notes', 'before')
+    await until(async () => (await first.snapshots.describe('notes', 'before')).state === 'COMMITTED')
+    assert.equal(globSync('snapshots/**/*manifest*', { cwd: store }).length, 1)
+    await notes.delete([1])
+    await first.close()
 
-  const next = await start()
-  const restored = await next.snapshots.restore({ table: 'notes', snapshot: 'before' }, 'restored')
-  assert.deepEqual(await restored.get([1]), [{ id: 1, body: 'kept' }])
-})
+    const next = await start()
+    const restored = await next.snapshots.restore({ table: 'notes', snapshot: 'before' }, 'restored')
+    assert.deepEqual(await restored.get([1]), [{ id: 1, body: 'kept' }])
+
+    await next.snapshots.drop('notes', 'before')
+    const manifests = (): string[] => globSync('snapshots/**/*manifest*', { cwd: store })
+    await until(() => next.snapshots.collectGarbage().then(() => manifests().length === 0))
+  },
+)
 
 test(
   'a new instance takes over from a running one, which refuses calls and is not ready until the new one stops',
@@ -459,6 +470,52 @@ test('a job that outlasts a handover keeps its only attempt', OPTIONS, async (t)
   await aborted.promise
   assert.equal(await attempt.promise, 1)
 })
+
+test('a job whose write a handover refuses keeps its only attempt', OPTIONS, async (t) => {
+  const { start } = await prepare(t, {})
+  const [old, started] = [await start(), Promise.withResolvers<void>()]
+  for (let job = 0; job < 8; job++) await old.queues.get('jobs').add(job, { maxAttempts: 1 })
+  const handler = async (): Promise<void> => {
+    for (started.resolve(); ;) await old.keys.increment('progress')
+  }
+  old.queues.get('jobs').work(handler, { concurrency: 8, leaseMs: 3_000, onError: () => {} })
+  await started.promise
+  const { waiting, delayed, failed } = await (await start()).queues.get('jobs').stats()
+  assert.deepEqual([waiting + delayed, failed], [8, 0])
+})
+
+for (const end of ['closes', 'is killed'] as const)
+  test(
+    `a shared directory leaves the location to its successor, and serves again once that ${end}`,
+    OPTIONS,
+    async (t) => {
+      const { store, volume, flags, start } = await prepare(t, {})
+      const dataDir = volume()
+      const settings = { 'backup-to': store, 'restore-if-empty': true }
+      const program = `import { open } from ${JSON.stringify(new URL('../../../src/index.ts', import.meta.url).href)}
+      const db = await open(${JSON.stringify({ dataDir, settings, shared: true })})
+      process.once('message', () => db.close().then(() => process.exit())).send('open')`
+      const path = `${dataDir}-owner.mjs`
+      await writeFile(path, program)
+      const owner = fork(path, { stdio: 'ignore', execArgv: [] })
+      t.after(() => owner.kill('SIGKILL'))
+      await once(owner, 'message')
+      const worker = await start({}, { dataDir, shared: true })
+
+      const directory = volume()
+      const successor = await startNodeProcess(t, directory, flags)
+      const { redis } = await readEndpointsJson(directory)
+      await using next = await connect(`holdfast://${redis.host}:${redis.port}`)
+      owner.send('close')
+      await once(owner, 'exit')
+      await assert.rejects(worker.keys.get('key'), { code: 'instanceReplaced' })
+      await next.keys.set('key', 'of the successor')
+
+      successor.kill(end === 'closes' ? 'SIGTERM' : 'SIGKILL')
+      await successor.exited
+      assert.equal(await worker.keys.get('key'), 'of the successor')
+    },
+  )
 
 test('no node joins an instance', OPTIONS, async (t) => {
   const { volume, flags } = await prepare(t, {})

@@ -18,7 +18,7 @@ import { linkGeneration } from '../format/succession.ts'
 import { readWriter, type WriterRecord } from '../format/writer-record.ts'
 import { JobLease } from '../lease/job-lease.ts'
 import type { Takeover } from '../lease/takeover.ts'
-import { type LeaseWorld, WriterLease } from '../lease/writer-lease.ts'
+import { isHolderAlive, type LeaseWorld, replacedError, WriterLease } from '../lease/writer-lease.ts'
 import { type DirectoryMarker, readMarker, wasLastHolder, writeMarker } from '../restore/directory-marker.ts'
 import {
   chooseHistory,
@@ -53,6 +53,8 @@ export type StartRequest = RestoreInput &
     readonly nodeId: NodeId | null
     /** The value of `restore-cluster`. */
     readonly wanted: string | null
+    /** A process of a shared directory starts the node again, after its owner has ended. That is no deployment, so it displaces no live holder. */
+    readonly isRestart?: boolean
     readonly logSegmentBytes?: number
   }
 
@@ -75,6 +77,12 @@ export async function takeOver(world: StartWorld, request: StartRequest): Promis
     checkRecordedPassword(request, record)
     const location = await readLocation(source, record)
     const from = directory === null ? 'location' : chooseSource(request, location, directory)
+    if (
+      from === 'location' &&
+      request.isRestart === true &&
+      (await isHolderAlive({ ...world, store: source.store }))
+    )
+      throw replacedError(source.store)
     const history = from === 'replacement' ? null : chooseHistory(source, location, wanted)
     // With a watermark, the restore itself finds out whether the remaining objects reach it.
     const isChecked =

@@ -101,7 +101,9 @@ export class LeaseGate implements WriteGate {
     if (INTERNAL.has(kind)) return null
     if (kind === 'join') return refusal(joinError(), true)
     if (this.phase === 'finishing' && CLAIMS.has(name)) return refusal(lease.supersededError(), true)
-    if (this.phase === 'draining' && name !== 'holdfast.qrelease')
+    // A handler may fail only because the handover has refused its write. Its job must then be returned, and not use an attempt.
+    const returnsJob = name === 'holdfast.qrelease' && (!lease.isRequested || args?.[4] === 'defer')
+    if (this.phase === 'draining' && !returnsJob)
       return refusal(lease.isRequested ? lease.supersededError() : storageError('nodeDraining'), true)
     const { log } = this
     if (log === null) return refusal(pausedError('the node is storing its first state'), false)

@@ -38,6 +38,7 @@ const RENEWALS_AT_ONCE = 3
 const REQUEST_POLL_MS = 50
 /** A replaced instance polls at this interval, and so does a request after `2 * TAKEOVER_MS`. */
 const SLOW_POLL_MS = 1_000
+const PROBE_POLL_MS = 250
 const WAIT_FAILURES_MAX = 5
 
 export type LeaseWorld = {
@@ -213,11 +214,7 @@ export class WriterLease {
   }
 
   supersededError(detail: string | null = null): StorageError {
-    const { location } = this.#world.store
-    return storageError('instanceReplaced', {
-      message: `another instance has taken over as the writer of ${location}${detail === null ? '' : `; ${detail}`}`,
-      context: { location },
-    })
+    return replacedError(this.#world.store, detail)
   }
 
   async #approachHolder(
@@ -341,6 +338,38 @@ export class WriterLease {
     // The caller gets the failure.
     this.#queue = Promise.allSettled([running])
     return running
+  }
+}
+
+export function replacedError({ location }: ObjectStore, detail: string | null = null): StorageError {
+  return storageError('instanceReplaced', {
+    message: `another instance has taken over as the writer of ${location}${detail === null ? '' : `; ${detail}`}`,
+    context: { location },
+  })
+}
+
+/** Probes the holder without asking for the lease. A holder of release 0.12 answers no probe, and counts as alive. */
+export async function isHolderAlive(world: LeaseWorld): Promise<boolean> {
+  const { store, clock } = world
+  const { record, version } = await readWriter(store)
+  if (record === null || record.state === 'released') return false
+  if (record.probe === undefined) return true
+  // A caller may repeat the probe at once, and the holder must be able to write its answers.
+  if (!isTimed(record)) await sleep(clock, PROBE_MS)
+  try {
+    const asked = isTimed(record)
+      ? version
+      : await replaceWriter(world, version, { ...record, probe: 'asked' })
+    for (const untilMs = clock.monotonicMs() + TAKEOVER_MS; clock.monotonicMs() < untilMs;) {
+      await sleep(clock, PROBE_POLL_MS)
+      const found = await readWriter(store)
+      if (found.version !== asked) return found.record?.state !== 'released'
+    }
+    return false
+  } catch (error) {
+    // Another instance has just changed the record.
+    if (isContended(error)) return true
+    throw error
   }
 }
 

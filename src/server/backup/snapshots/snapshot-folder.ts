@@ -77,7 +77,7 @@ async function tryClaim(
     isForeign ||
     (record === null
       ? await hasForeignObjects(context, folderAt(current), attempt)
-      : areCopies(recorded, reports))
+      : !context.holdsLease && areCopies(recorded, reports))
   if (!hasDiverged && attempt === null && record !== null) return current
   const token = randomHex(random, TOKEN_BYTES)
   const next: SnapshotFolder = {
