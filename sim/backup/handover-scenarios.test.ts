@@ -388,6 +388,27 @@ for (const [what, runMs] of [
     assert.deepEqual({ completed, failed }, { completed: 1, failed: 0 })
   })
 
+test('a job whose write a handover refuses keeps its only attempt', async () => {
+  const { world, first } = await prepare()
+  const db = first.db ?? assert.fail()
+  for (let job = 0; job < 8; job++) await world.settle(db.queues.get('jobs').add(job, { maxAttempts: 1 }))
+  let writes = 0
+  // With these pauses, some handlers write while the handover still waits for the writes of others.
+  const handler = async ({ data }: { data: unknown }): Promise<void> => {
+    for (; ; writes++) {
+      await db.keys.increment('progress')
+      await sleep(world.clock, 7 * Number(data))
+    }
+  }
+  db.queues.get('jobs').work(handler, { concurrency: 8, onError: () => {} })
+  await world.until('the jobs write', () => writes > 8)
+  const next = await world.deploy()
+  const { waiting, delayed, failed } = await world.settle(
+    (next.db ?? assert.fail()).queues.get('jobs').stats(),
+  )
+  assert.deepEqual([waiting + delayed, failed], [8, 0])
+})
+
 test('a backup that a frozen instance completes after the takeover is not stored', async () => {
   const { world, first, manifests } = await prepare()
   const clock = first.node.clock ?? assert.fail()

@@ -471,19 +471,6 @@ test('a job that outlasts a handover keeps its only attempt', OPTIONS, async (t)
   assert.equal(await attempt.promise, 1)
 })
 
-test('a job whose write a handover refuses keeps its only attempt', OPTIONS, async (t) => {
-  const { start } = await prepare(t, {})
-  const [old, started] = [await start(), Promise.withResolvers<void>()]
-  for (let job = 0; job < 8; job++) await old.queues.get('jobs').add(job, { maxAttempts: 1 })
-  const handler = async (): Promise<void> => {
-    for (started.resolve(); ;) await old.keys.increment('progress')
-  }
-  old.queues.get('jobs').work(handler, { concurrency: 8, leaseMs: 3_000, onError: () => {} })
-  await started.promise
-  const { waiting, delayed, failed } = await (await start()).queues.get('jobs').stats()
-  assert.deepEqual([waiting + delayed, failed], [8, 0])
-})
-
 for (const end of ['closes', 'is killed'] as const)
   test(
     `a shared directory leaves the location to its successor, and serves again once that ${end}`,
