@@ -95,6 +95,9 @@ export function nodeOptionsFrom(values: OptionValues, bound: Bound): NodeOptions
     snapshots: {
       // A node without a volume loses its data directory at each deployment, and backups do not contain the snapshots.
       store: values['snapshot-store'] ?? (values['restore-if-empty'] ? values['backup-to'] : null),
+      isLeased:
+        values['restore-if-empty'] &&
+        (values['snapshot-store'] ?? values['backup-to']) === values['backup-to'],
       localStore: pathToFileURL(values['data-dir']).href,
       keepDroppedMs: values['snapshot-keep-dropped'],
       restoreTimeoutMs: values['restore-timeout'],

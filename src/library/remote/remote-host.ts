@@ -177,6 +177,8 @@ export class RemoteHost implements Endpoint {
 
   /** Resolves when the node reaches a quorum of any group. Unlike a probe, it waits for an election. */
   async reachQuorum(): Promise<void> {
+    // A shared directory has no other node to prefer, and a call must get the refusal of a node that has been replaced.
+    if (this.#settings.untilServed !== undefined) return
     const [verdict, result] = await this.call(controlCall('probe'), null)
     if (verdict !== 'answered') throw new NotSentError(`${this.name}: ${result.message}`)
   }

@@ -2,7 +2,8 @@
  * Keeps a node running for a shared data directory: follows the process that owns the node, and competes for the election lock
  * when that node stops. The lock only selects who starts a node; the directory lock guarantees that there is one writer.
  *
- * Failure model: if a takeover fails, the waiting calls reject with its cause and the next call tries again. The loss of the
+ * Failure model: if a takeover fails, the waiting calls reject with its cause and the next call tries again. While another instance holds the
+ * location of a node without a volume, calls reject at once, and the takeover is repeated in the background. The loss of the
  * directory and a fatal error of this process's own node are permanent, so a fault cannot restart nodes for ever.
  */
 import { existsSync } from 'node:fs'
@@ -31,6 +32,8 @@ const WAITING_WARNING_MS = 10_000
 /** The pause after a failed takeover lets another process try, for example one with a newer release. */
 const TAKEOVER_PAUSE_MS = 250
 const TAKEOVER_ATTEMPTS = 3
+/** The pause between two takeovers while another instance holds the location. Each probes that instance, and so writes to the store. */
+const REPLACED_PAUSE_MS = 4_000
 const NOT_WRITABLE: readonly unknown[] = ['EACCES', 'EPERM', 'EROFS', 'ENOTDIR', 'EEXIST']
 
 export type Candidate = {
@@ -58,6 +61,8 @@ export class Election {
    */
   #database: { readonly files: readonly FileIdentity[]; readonly wal: PinnedDirectory } | null = null
   #failure: HoldfastError | null = null
+  /** Set while the latest takeover has found that another instance holds the location. */
+  #replaced: { readonly error: HoldfastError; readonly timer: NodeJS.Timeout } | null = null
 
   constructor(candidate: Candidate) {
     this.#candidate = candidate
@@ -76,11 +81,21 @@ export class Election {
   /** Resolves when a node serves the directory. Rejects with a `HoldfastError`. */
   async untilServed(): Promise<void> {
     await this.verify()
-    this.#round ??= this.#elect().catch((error: unknown) => {
-      this.#round = null
-      throw explain(error, this.#directory)
-    })
-    await this.#round
+    if (this.#replaced !== null) throw this.#replaced.error
+    await this.#joinRound()
+  }
+
+  #joinRound(): Promise<void> {
+    return (this.#round ??= this.#elect().then(
+      () => void (this.#replaced = null),
+      (thrown: unknown) => {
+        const error = explain(thrown, this.#directory)
+        this.#round = this.#replaced = null
+        if (error.code === 'instanceReplaced')
+          this.#replaced = { error, timer: setTimeout(() => this.#takeOver(), REPLACED_PAUSE_MS).unref() }
+        throw error
+      },
+    ))
   }
 
   /** Rejects after a permanent failure. A takeover must not create an empty database in place of a deleted one. */
@@ -98,6 +113,7 @@ export class Election {
   async close(): Promise<void> {
     this.#failure = new HoldfastError(CLOSED)
     await Promise.allSettled([this.#round])
+    clearTimeout(this.#replaced?.timer)
     this.#owner?.socket.destroy()
     this.#database?.wal.close()
     await this.#resign()
@@ -155,9 +171,9 @@ export class Election {
   #takeOver(): void {
     this.#round = null
     if (this.#failure !== null) return
-    this.untilServed().catch((error: HoldfastError) => {
+    this.#joinRound().catch((error: HoldfastError) => {
       const { code, message, hint } = error
-      if (code !== CLOSED.code)
+      if (code !== CLOSED.code && code !== 'instanceReplaced')
         this.#log('error', 'the takeover of the shared database failed', { error: { code, message, hint } })
     })
   }
@@ -208,7 +224,9 @@ export class Election {
 
 /** The owner replaces the WAL when it restores a backup after corruption, and with `restore-if-empty` when the directory is stale. */
 function mayReplaceWal(directory: string): boolean {
-  return hasFallback(directory) || existsSync(join(directory, WRITER_MARKER_FILE))
+  return (
+    hasFallback(directory) || [WRITER_MARKER_FILE, 'log'].every((name) => existsSync(join(directory, name)))
+  )
 }
 
 function explain(cause: unknown, directory: string): HoldfastError {

@@ -493,16 +493,42 @@ for (const end of ['closes', 'is killed'] as const)
       const successor = await startNodeProcess(t, directory, flags)
       const { redis } = await readEndpointsJson(directory)
       await using next = await connect(`holdfast://${redis.host}:${redis.port}`)
+      // The worker has no key connection yet.
+      await assert.rejects(worker.keys.get('key'), { code: 'instanceReplaced' })
       owner.send('close')
       await once(owner, 'exit')
       await assert.rejects(worker.keys.get('key'), { code: 'instanceReplaced' })
+      assert.match(JSON.stringify(await worker.health()), /instanceReplaced/)
       await next.keys.set('key', 'of the successor')
 
       successor.kill(end === 'closes' ? 'SIGTERM' : 'SIGKILL')
       await successor.exited
+      await until(async () => (await worker.health()).ok)
       assert.equal(await worker.keys.get('key'), 'of the successor')
     },
   )
+
+test('a copy of the location leaves the snapshots in a separate store alone', OPTIONS, async (t) => {
+  const { root, store, start } = await prepare(t, {})
+  const settings = { 'snapshot-store': join(root, 'snapshots') }
+  await mkdir(settings['snapshot-store'])
+  const original = await start(settings)
+  await (await original.tables.create('notes', { schema: { body: 'string' } })).insert([
+    { id: 1, body: 'kept' },
+  ])
+  await original.snapshots.create('notes', 'before')
+  await until(async () => (await original.snapshots.describe('notes', 'before')).state === 'COMMITTED')
+  await original.close()
+  await cp(store, join(root, 'copy'), { recursive: true })
+  const copy = await start({ ...settings, 'backup-to': join(root, 'copy') })
+  await copy.snapshots.drop('notes', 'before')
+  await copy.snapshots.collectGarbage()
+  const restored = await (await start(settings)).snapshots.restore(
+    { table: 'notes', snapshot: 'before' },
+    'restored',
+  )
+  assert.deepEqual(await restored.get([1]), [{ id: 1, body: 'kept' }])
+})
 
 test('no node joins an instance', OPTIONS, async (t) => {
   const { volume, flags } = await prepare(t, {})

@@ -21,7 +21,7 @@ import type { WriterRecord } from '../format/writer-record.ts'
 import { JobLease } from '../lease/job-lease.ts'
 import { joinError, LeaseGate } from '../lease/lease-gate.ts'
 import { startAgainError, type Takeover } from '../lease/takeover.ts'
-import type { WriterLease } from '../lease/writer-lease.ts'
+import { hasLiveHolder, type WriterLease } from '../lease/writer-lease.ts'
 import { writeMarker } from '../restore/directory-marker.ts'
 import type { BackupService } from '../service/backup-service.ts'
 import { awaitLoads } from './await-loads.ts'
@@ -108,7 +108,12 @@ export class SoleWriter {
         awaitsIndexes: takeover.hasHolder,
         catchUp: () => follower.catchUp(),
       })
-      await this.#succeed(follower, takeover.head.clusterId, takeover.hasPassword, true)
+      await this.#succeed(
+        follower,
+        takeover.head.clusterId,
+        takeover.hasPassword,
+        takeover.isRestart ? 'restart' : 'start',
+      )
     } catch (thrown) {
       const { name } = toStorageError(thrown)
       if (!['backupDamaged', 'invalidConfiguration', 'instanceReplaced'].includes(name)) throw thrown
@@ -154,12 +159,12 @@ export class SoleWriter {
     this.#lease.close()
   }
 
-  /** Takes the lease, follows the archive to its end, and begins a tenure. */
+  /** Takes the lease, follows the archive to its end, and begins a tenure. A start displaces a live holder, a standby waits for its end, and a restart fails. */
   async #succeed(
     follower: LogFollower,
     history: string,
     hasPassword: boolean | null,
-    displacesHolder: boolean,
+    role: 'start' | 'restart' | 'standby',
   ): Promise<void> {
     const { node, takeover } = this.#parts
     const { source, checkRecord } = takeover
@@ -168,16 +173,18 @@ export class SoleWriter {
     const isTaken =
       this.#lease.isHeld ||
       (await this.#lease.acquire({
-        displacesHolder,
+        displacesHolder: role === 'start',
         history,
         hasPassword,
         isWanted: (record) => {
           checkRecord(record)
+          if (role === 'restart' && hasLiveHolder(record)) return false
           this.gate.restartReason = findUnprobedHolder(record)
           return (record?.history ?? history) === history
         },
         whileWaiting: () => follower.catchUp(),
       }))
+    if (!isTaken && role === 'restart') throw this.#lease.supersededError()
     if (!isTaken)
       throw storageError('invalidConfiguration', {
         message: `another history has replaced ${history} in ${source.store.location}`,
@@ -306,7 +313,7 @@ export class SoleWriter {
     await backups.cancel(this.#lease.supersededError())
     for (let failures = 0; !this.#isStopping; failures++) {
       try {
-        await this.#succeed(follower, head.clusterId, null, false)
+        await this.#succeed(follower, head.clusterId, null, 'standby')
         if (wasReplaced) logger.warning('no other instance is serving; serving again')
         return
       } catch (thrown) {

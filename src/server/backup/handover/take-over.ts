@@ -18,7 +18,13 @@ import { linkGeneration } from '../format/succession.ts'
 import { readWriter, type WriterRecord } from '../format/writer-record.ts'
 import { JobLease } from '../lease/job-lease.ts'
 import type { Takeover } from '../lease/takeover.ts'
-import { isHolderAlive, type LeaseWorld, replacedError, WriterLease } from '../lease/writer-lease.ts'
+import {
+  doesHolderAnswer,
+  hasLiveHolder,
+  type LeaseWorld,
+  replacedError,
+  WriterLease,
+} from '../lease/writer-lease.ts'
 import { type DirectoryMarker, readMarker, wasLastHolder, writeMarker } from '../restore/directory-marker.ts'
 import {
   chooseHistory,
@@ -77,10 +83,11 @@ export async function takeOver(world: StartWorld, request: StartRequest): Promis
     checkRecordedPassword(request, record)
     const location = await readLocation(source, record)
     const from = directory === null ? 'location' : chooseSource(request, location, directory)
+    // A restart would not get the lease of a live holder, so it spares itself the restore.
     if (
       from === 'location' &&
       request.isRestart === true &&
-      (await isHolderAlive({ ...world, store: source.store }))
+      (await doesHolderAnswer({ ...world, store: source.store }))
     )
       throw replacedError(source.store)
     const history = from === 'replacement' ? null : chooseHistory(source, location, wanted)
@@ -200,7 +207,7 @@ async function restoreLocation(
   location: Location,
   { history, beginsHistory }: { readonly history: string; readonly beginsHistory: boolean },
 ): Promise<Takeover> {
-  const { source, nodeId, logSegmentBytes } = request
+  const { source, nodeId, logSegmentBytes, isRestart = false } = request
   const { store } = source
   const plan = await planNewest(source, location, history, world.clock.wallMs())
   // A log continues only in a history that holders of the lease have written, and under the same key. Only the link of a new history settles
@@ -229,9 +236,10 @@ async function restoreLocation(
         const isWanted = (record: WriterRecord | null): boolean => {
           // An instance with a password may have taken the lease since the restore began.
           takeover.checkRecord(record)
-          return true
+          return !(isRestart && hasLiveHolder(record))
         }
-        await lease.acquire({ displacesHolder: true, history, hasPassword, losesWrites: true, isWanted })
+        const wish = { displacesHolder: !isRestart, history, hasPassword, losesWrites: true, isWanted }
+        if (!(await lease.acquire(wish))) throw replacedError(store)
         // A previous holder that stopped during a backup would block this node's backups for minutes.
         const parent = await JobLease.revokeDuring(
           { ...world, store },
@@ -250,6 +258,7 @@ async function restoreLocation(
       kind: 'follows',
       head,
       hasHolder: location.record?.state !== 'released',
+      isRestart,
       hasPassword,
     }
   })

@@ -21,6 +21,8 @@ export type Takeover = {
       readonly head: StoredHeader
       /** Whether another instance may be serving meanwhile. */
       readonly hasHolder: boolean
+      /** See `StartRequest.isRestart`. */
+      readonly isRestart: boolean
       /** See `LeaseRequest.hasPassword`. */
       readonly hasPassword: boolean | null
     }

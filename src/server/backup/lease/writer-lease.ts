@@ -348,29 +348,26 @@ export function replacedError({ location }: ObjectStore, detail: string | null =
   })
 }
 
-/** Probes the holder without asking for the lease. A holder of release 0.12 answers no probe, and counts as alive. */
-export async function isHolderAlive(world: LeaseWorld): Promise<boolean> {
+/** Whether the record shows a holder that owes no answer. That includes one of release 0.12, which answers no probe. */
+export function hasLiveHolder(record: WriterRecord | null): boolean {
+  return record !== null && !isTimed(record)
+}
+
+/** Probes the holder without asking for the lease. Returns false if there is none, or if it has not answered within two renewals. */
+export async function doesHolderAnswer(world: LeaseWorld): Promise<boolean> {
   const { store, clock } = world
   const { record, version } = await readWriter(store)
   if (record === null || record.state === 'released') return false
-  if (record.probe === undefined) return true
-  // A caller may repeat the probe at once, and the holder must be able to write its answers.
-  if (!isTimed(record)) await sleep(clock, PROBE_MS)
-  try {
-    const asked = isTimed(record)
-      ? version
-      : await replaceWriter(world, version, { ...record, probe: 'asked' })
-    for (const untilMs = clock.monotonicMs() + TAKEOVER_MS; clock.monotonicMs() < untilMs;) {
-      await sleep(clock, PROBE_POLL_MS)
-      const found = await readWriter(store)
-      if (found.version !== asked) return found.record?.state !== 'released'
-    }
-    return false
-  } catch (error) {
-    // Another instance has just changed the record.
-    if (isContended(error)) return true
-    throw error
+  if (record.state === 'held' && record.probe === 'answered')
+    await replaceWriter(world, version, { ...record, probe: 'asked' }).catch((error: unknown) => {
+      // The reads below show who has changed the record instead.
+      if (!isContended(error)) throw error
+    })
+  for (let waitedMs = 0; waitedMs <= 2 * RENEW_MS; waitedMs += PROBE_POLL_MS) {
+    await sleep(clock, PROBE_POLL_MS)
+    if (hasLiveHolder((await readWriter(store)).record)) return true
   }
+  return false
 }
 
 function isTimed({ state, probe }: WriterRecord): boolean {

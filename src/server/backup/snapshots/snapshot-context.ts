@@ -23,8 +23,6 @@ export type SnapshotContext = {
   readonly members: () => readonly number[]
   /** The reports of this node and its reachable peers on their data directories. */
   readonly directories: () => Promise<readonly DirectoryReport[]>
-  /** Whether the node holds the writer's lease. Its directory is then new at each start, but no copy of it can be running. */
-  readonly holdsLease: boolean
   readonly options: SnapshotOptions
   readonly tables: Pick<NodeCatalog, 'read' | 'known' | 'change'>
   /** A strong count, which waits for the views of a loaded table. */

@@ -77,7 +77,7 @@ async function tryClaim(
     isForeign ||
     (record === null
       ? await hasForeignObjects(context, folderAt(current), attempt)
-      : !context.holdsLease && areCopies(recorded, reports))
+      : context.options.isLeased !== true && areCopies(recorded, reports))
   if (!hasDiverged && attempt === null && record !== null) return current
   const token = randomHex(random, TOKEN_BYTES)
   const next: SnapshotFolder = {

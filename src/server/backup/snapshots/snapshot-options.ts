@@ -3,6 +3,8 @@
 export type SnapshotOptions = {
   /** URL of the object store that all nodes share. */
   readonly store: string | null
+  /** Whether the writer's lease covers `store`. The node's directory is then new at each start, but no copy of it can use that store. */
+  readonly isLeased?: boolean
   /** URL of the data directory. A single-node cluster stores snapshots there if `store` is null. */
   readonly localStore: string | null
   /** How long the snapshots of a dropped table are kept. */

@@ -28,7 +28,6 @@ export function wireTableSnapshots(
     tables: tables.catalog,
     members: () => node.cluster.members,
     directories: () => logSource.directories(),
-    holdsLease: node.options.backup?.takeover !== undefined,
     cuts: node.cuts,
     router,
     countRows: (table, signal) => countRows({ reader, router, signal }, table),
