@@ -69,6 +69,44 @@ test('an instance that is killed during a backup does not block the backups of i
   assert.deepEqual(await rowsOf(await world.deploy()), [row, added])
 })
 
+test('a restart on a stale directory fails while the successor runs, and serves after its death', async () => {
+  const { world, first, row, insert, rowsOf } = await prepare()
+  const next = await world.deploy()
+  world.kill(first)
+  const refused = world.restart(first)
+  await world.until('the refusal', () => refused.startFailure !== null)
+  assert.match(refused.startFailure?.message ?? '', /another instance has taken over/)
+  const added = await insert(next)
+  world.kill(refused)
+  world.kill(next)
+  const restarted = world.restart(first)
+  await world.until('the restart', () => restarted.servingMs !== null)
+  await world.settle(world.connect(restarted))
+  assert.deepEqual(await rowsOf(restarted), [row, added])
+})
+
+test('a restart does not displace an instance that took the lease during its restore', async () => {
+  const { world, first, row, insert, rowsOf } = await prepare()
+  const second = await world.deploy()
+  world.kill(first)
+  await world.settle(world.stop(second))
+  const restore = Promise.withResolvers<void>()
+  let isRestoring = false
+  world.beforeArrival = ({ instance, name }) => {
+    if (!instance.isRestart || !name.startsWith('runs/')) return null
+    isRestoring = true
+    return restore.promise
+  }
+  const late = world.restart(first)
+  await world.until('the restore', () => isRestoring)
+  const third = await world.deploy()
+  restore.resolve()
+  await world.until('the end of the start', () => late.startFailure !== null || late.servingMs !== null)
+  assert.match(late.startFailure?.message ?? '', /another instance has taken over/)
+  const added = await insert(third)
+  assert.deepEqual(await rowsOf(third), [row, added])
+})
+
 test('two instances at the first deployment form one cluster', async () => {
   const world = new Instances({ seed: 'first' })
   const both = [world.start(), world.start()]

@@ -35,6 +35,8 @@ export type Acknowledged = Row & { readonly timeMs: number }
 export type Instance = {
   readonly name: string
   readonly node: SimNode
+  /** See `StartRequest.isRestart`. */
+  isRestart: boolean
   takeover: Takeover | null
   /** When its start completed. */
   servingMs: number | null
@@ -98,6 +100,7 @@ export class Instances {
     const instance: Instance = {
       name,
       node,
+      isRestart: false,
       takeover: null,
       servingMs: null,
       startFailure: null,
@@ -119,6 +122,11 @@ export class Instances {
       }
     })
     return instance
+  }
+
+  /** Starts a process that inherits the directory of a dead one, as the other processes of a shared directory do. */
+  restart({ node }: Instance): Instance {
+    return Object.assign(this.start(node, true), { isRestart: true })
   }
 
   /** Starts a process, and waits until it serves. */
@@ -242,6 +250,7 @@ export class Instances {
           nodeId: options.nodeId,
           wanted: null,
           login: options,
+          isRestart: instance.isRestart,
           logSegmentBytes: SEGMENT_BYTES,
           onProgress: () => {},
         },
