@@ -12,7 +12,7 @@ import { toStorageError } from '../base/errors/errors.ts'
 import { atScopeEnd } from '../env/disposal.ts'
 import type { HttpHandler, HttpListener } from '../env/http.ts'
 import type { Logger } from '../env/logger.ts'
-import { createEventLoopMonitor } from '../env-node/event-loop-monitor.ts'
+import { createEventLoopMonitor, type EventLoopMonitor } from '../env-node/event-loop-monitor.ts'
 import { waitForFileCalls } from '../env-node/files/busy-files.ts'
 import { realPathOf } from '../env-node/files/real-path.ts'
 import type { GrpcListener } from '../env-node/grpc/grpc-server.ts'
@@ -133,32 +133,14 @@ async function start(
   const diagnostics = new Diagnostics(resolved, host.logger)
   const logger = countingLogger(diagnostics.logger, measurements.errors)
   if (listeners.peer || listeners.http) warnOfExposure(resolved, listeners, logger)
-  const tls = await startTls(resolved, logger, defer)
   let serving: RunningNode | null = null
-  const loop = createEventLoopMonitor()
-  const limits = createListenerLimits(values, () => requiresLogin(serving, password), logger)
-  const processMetrics = makeProcessMetrics(loop, limits.metrics)
-  const routes = routesOf(resolved, () => serving, processMetrics, password)
-  const http = await openHttp(resolved, listeners.http ? routes : null, logger, tls, limits)
-  defer(() => http.close())
-  const eraft = await listenEraft(values, () => serving?.eraft ?? null, logger, tls?.eraft, limits.eraft)
-  const closeEraft = deferOnce(defer, () => eraft?.close(values['drain-timeout']))
-  const milvus = listeners.milvus ? await openMilvus(resolved, () => serving, logger, tls, limits) : null
-  const closeMilvus = deferOnce(defer, () => milvus?.close(values['drain-timeout']))
+  const ports = await openPorts(resolved, { listeners, password, logger }, () => serving, defer)
+  const { http, eraft, milvus, tls, limits, loop, processMetrics, routes } = ports
   const watchdog = listeners.peer ? await watch(resolved, logger, isPretty) : null
   defer(() => watchdog?.stop())
   const login = { password, allowsNoPassword: values['allow-no-password'], ...hostOptions(host, listeners) }
-  const { isRestart = false } = host
-  const takeover = await restoreIfAsked({
-    resolved,
-    fence,
-    processId,
-    isRestart,
-    login,
-    listeners,
-    logger,
-    defer,
-  })
+  const restore = { resolved, fence, processId, login, listeners, logger, defer }
+  const takeover = await restoreIfAsked({ ...restore, isRestart: host.isRestart === true })
   const parts = { fence, logger, measurements, limits, watchdog, loop, redisGate: tls?.redis }
   const composed = composeWorld({ ...parts, ...worldSettings(values, host) })
   defer(() => composed.close())
@@ -193,12 +175,47 @@ async function start(
   }).finally(() => withdrawEndpoints(fence, WAITING_FILE))
   serving = node
   node.serveCalls(serveCalls(node, toStoreUrl))
-  defer(() => awaitStop(node.stop(Promise.all([closeMilvus(), closeEraft()])), fence, logger))
+  defer(() => awaitStop(node.stop(ports.drainGrpc()), fence, logger))
   defer(() => diagnostics.stop())
   defer(() => withdrawEndpoints(fence))
   const endpoints = await publish(node)
   const local = { node, fence, routes, limits, logger }
   return { node, endpoints, fence, share: (...args) => listenLocally(local, ...args, defer) }
+}
+
+type Ports = {
+  readonly http: HttpListener
+  readonly eraft: GrpcListener | null
+  readonly milvus: MilvusListener | null
+  readonly tls: ClientTls | null
+  readonly limits: ListenerLimits
+  readonly loop: EventLoopMonitor
+  readonly processMetrics: () => readonly Metric[]
+  readonly routes: HttpHandler
+  readonly drainGrpc: () => Promise<unknown>
+}
+
+/** Opens the HTTP and gRPC listeners, which answer before the node does. `serving` returns null until then. */
+async function openPorts(
+  resolved: ResolvedOptions,
+  { listeners, password, logger }: { listeners: Listeners; password: string | null; logger: Logger },
+  serving: () => RunningNode | null,
+  defer: (cleanup: Cleanup) => void,
+): Promise<Ports> {
+  const { values } = resolved
+  const tls = await startTls(resolved, logger, defer)
+  const loop = createEventLoopMonitor()
+  const limits = createListenerLimits(values, () => requiresLogin(serving(), password), logger)
+  const processMetrics = makeProcessMetrics(loop, limits.metrics)
+  const routes = routesOf(resolved, serving, processMetrics, password)
+  const http = await openHttp(resolved, listeners.http ? routes : null, logger, tls, limits)
+  defer(() => http.close())
+  const eraft = await listenEraft(values, () => serving()?.eraft ?? null, logger, tls?.eraft, limits.eraft)
+  const closeEraft = deferOnce(defer, () => eraft?.close(values['drain-timeout']))
+  const milvus = listeners.milvus ? await openMilvus(resolved, serving, logger, tls, limits) : null
+  const closeMilvus = deferOnce(defer, () => milvus?.close(values['drain-timeout']))
+  const drainGrpc = () => Promise.all([closeMilvus(), closeEraft()])
+  return { http, eraft, milvus, tls, limits, loop, processMetrics, routes, drainGrpc }
 }
 
 function worldSettings(values: ResolvedOptions['values'], host: Partial<RuntimeHost>) {

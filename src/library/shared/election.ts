@@ -6,7 +6,6 @@
  * location of a node without a volume, calls reject at once, and the takeover is repeated in the background. The loss of the
  * directory and a fatal error of this process's own node are permanent, so a fault cannot restart nodes for ever.
  */
-import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Endpoints, LogEntry } from '../../api/api.ts'
@@ -20,9 +19,8 @@ import {
   pinDirectory,
 } from '../../env-node/files/file-identity.ts'
 import { makeDirectory } from '../../runtime/make-directory.ts'
-import { hasFallback } from '../../runtime/restore/replace-data.ts'
+import { mayReplaceWal } from '../../runtime/restore/replace-data.ts'
 import { findOwner, type Greeting, type Owner, tryElectionLock } from '../../runtime/sharing/local-sockets.ts'
-import { WRITER_MARKER_FILE } from '../../storage/identity.ts'
 import type { NodeThread } from '../node-thread.ts'
 import { differingOptions, type NodeOptions } from '../open-options.ts'
 import { CLOSED } from '../transport.ts'
@@ -220,13 +218,6 @@ export class Election {
   #log(level: LogEntry['level'], message: string, fields: LogEntry['fields'] = {}): void {
     this.#candidate.onLog({ level, message, fields: { directory: this.#directory, ...fields } })
   }
-}
-
-/** The owner replaces the WAL when it restores a backup after corruption, and with `restore-if-empty` when the directory is stale. */
-function mayReplaceWal(directory: string): boolean {
-  return (
-    hasFallback(directory) || [WRITER_MARKER_FILE, 'log'].every((name) => existsSync(join(directory, name)))
-  )
 }
 
 function explain(cause: unknown, directory: string): HoldfastError {

@@ -12,7 +12,7 @@ import { join } from 'node:path'
 import { rename } from '../../env-node/files/busy-files.ts'
 import { syncFolder } from '../../env-node/files/sync-folder.ts'
 import { DATA_EVIDENCE } from '../../server/placement/discovery/rebuild-record.ts'
-import { IDENTITY_FILE } from '../../storage/identity.ts'
+import { IDENTITY_FILE, WRITER_MARKER_FILE } from '../../storage/identity.ts'
 
 /** The file beside the old data that says why it was quarantined. */
 const WHY = 'WHY'
@@ -40,9 +40,10 @@ export function hasReplacement(directory: string): boolean {
   return existsSync(join(directory, WORK))
 }
 
-/** Whether `restore-on-corruption` is replacing the data, or has done so. */
-export function hasFallback(directory: string): boolean {
-  return hasReplacement(directory) || existsSync(join(directory, LINEAGE_FILE))
+/** A node replaces its WAL when it restores a backup after corruption, and with `restore-if-empty` when the directory is stale. */
+export function mayReplaceWal(directory: string): boolean {
+  const has = (name: string): boolean => existsSync(join(directory, name))
+  return hasReplacement(directory) || has(LINEAGE_FILE) || (has(WRITER_MARKER_FILE) && has('log'))
 }
 
 export async function beginReplacement(directory: string): Promise<Staging> {

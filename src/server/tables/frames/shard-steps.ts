@@ -7,7 +7,8 @@
 
 import { serialOf } from '../../../base/buckets.ts'
 import type { ByteString } from '../../../base/bytes.ts'
-import { tableWithId } from '../../../state/tables/catalog/tables.ts'
+import type { Clock } from '../../../env/clock.ts'
+import { type Tables, tableWithId } from '../../../state/tables/catalog/tables.ts'
 import {
   type EncodedBatch,
   encodeRecordBatch,
@@ -24,7 +25,6 @@ import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts
 import { RECEIPT_EPOCH_MS } from '../../../state/tables/shard/request-receipts.ts'
 import { parseShardId } from '../../../state/tables/shard/shard-records.ts'
 import { CHECKED_RECORDS_MAX } from '../../../state/tables/shard/written-keys.ts'
-import type { Call } from '../call/call.ts'
 import type { ShardRouter } from '../shards/shard-router.ts'
 import type { FrameShard, Receipt } from './frame.ts'
 
@@ -99,7 +99,11 @@ function recordReceipt(
  * also searches the older ones.
  */
 export async function recordOutcome(
-  { router, clock, catalog }: Pick<Call, 'router' | 'clock' | 'catalog'>,
+  {
+    router,
+    clock,
+    catalog,
+  }: { readonly router: Router; readonly clock: Clock; readonly catalog: { readonly known: Tables } },
   [first, ...others]: readonly FrameShard[],
   note: ByteString,
 ): Promise<Receipt[]> {

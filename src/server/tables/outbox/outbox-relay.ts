@@ -50,8 +50,10 @@ export class OutboxRelay {
   awaitSlots(slots: readonly number[], { areSlow }: { readonly areSlow: boolean }): Promise<unknown> {
     const probe = (slot: number): Promise<unknown> =>
       this.check(slot, [], []).finally(() => this.#probes.delete(slot))
-    if (areSlow) for (const slot of slots) this.#probes.getOrInsertComputed(slot, probe)
-    return Promise.all(slots.flatMap((slot) => this.#probes.get(slot) ?? []))
+    const probes = this.#probes
+    return Promise.all(
+      slots.flatMap((slot) => (areSlow ? probes.getOrInsertComputed(slot, probe) : (probes.get(slot) ?? []))),
+    )
   }
 
   readFence(lane: Lane): Promise<number> {
