@@ -62,10 +62,11 @@ function pinoOptions(options: NodeLoggerOptions): LoggerOptions {
   }
 }
 
-/** Corruption is a fault of the data and not of the code, so its `stack` has no frames. */
+/** Corruption and an exhausted resource are not faults of the code, so their `stack` has no frames. */
 function serializeError(error: Error): unknown {
   const serialized = stdSerializers.errWithCause(error)
-  if (!(error instanceof StorageError) || error.type !== 'corruption') return serialized
+  if (!(error instanceof StorageError) || !['corruption', 'resourceExhausted'].includes(error.type))
+    return serialized
   type Link = { stack?: unknown; cause?: Link }
   for (let link = serialized as Link | undefined; typeof link?.stack === 'string'; link = link.cause)
     link.stack = link.stack.replace(/\n +at .*/s, '')
