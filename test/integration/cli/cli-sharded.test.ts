@@ -102,7 +102,7 @@ test('the commands and the browser name a row by its tenant and ID', async (t) =
   assert.equal(nearest?.id, 'a%2Fb%252F/3')
   assert.match(
     JSON.stringify(await browse('row', { id: nearest.id })),
-    /^\[\["id","3"\],\["tenant","a\/b%2F"\]/,
+    /^\{"fields":\[\{"cells":\["id","3"\],"isCut":false\},\{"cells":\["tenant","a\/b%2F"\]/,
   )
 
   assert.match(await cli('tables describe notes'), /id +integer +primary key.*tenant +string.* shard key/s)
