@@ -54,6 +54,12 @@ test('only a window of pipelined scripts runs before the write of another client
     await scenario.client(leaderOf(scenario)),
     await scenario.client(leaderOf(scenario)),
   ]
+  // All scripts could run while one packet of a client is delayed.
+  const { host } = leaderOf(scenario)
+  for (const client of ['client-1', 'client-2']) {
+    scenario.cluster.network.setLink(client, host, { tailProbability: 0 })
+    scenario.cluster.network.setLink(host, client, { tailProbability: 0 })
+  }
   const replies = Array.from({ length: 2_000 }, () => bulk.call(...EVAL))
   await scenario.settle('the first scripts', replies[200] ?? assert.fail())
   const position = valueOf(await scenario.settle('the other write', ordinary.call(...INCR)))
