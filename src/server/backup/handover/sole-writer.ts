@@ -21,7 +21,7 @@ import type { WriterRecord } from '../format/writer-record.ts'
 import { JobLease } from '../lease/job-lease.ts'
 import { joinError, LeaseGate } from '../lease/lease-gate.ts'
 import { startAgainError, type Takeover } from '../lease/takeover.ts'
-import { hasLiveHolder, type WriterLease } from '../lease/writer-lease.ts'
+import type { LeaseRequest, WriterLease } from '../lease/writer-lease.ts'
 import { writeMarker } from '../restore/directory-marker.ts'
 import type { BackupService } from '../service/backup-service.ts'
 import { awaitLoads } from './await-loads.ts'
@@ -108,12 +108,7 @@ export class SoleWriter {
         awaitsIndexes: takeover.hasHolder,
         catchUp: () => follower.catchUp(),
       })
-      await this.#succeed(
-        follower,
-        takeover.head.clusterId,
-        takeover.hasPassword,
-        takeover.isRestart ? 'restart' : 'start',
-      )
+      await this.#succeed(follower, takeover.head.clusterId, takeover.hasPassword, takeover.role)
     } catch (thrown) {
       const { name } = toStorageError(thrown)
       if (!['backupDamaged', 'invalidConfiguration', 'instanceReplaced'].includes(name)) throw thrown
@@ -159,12 +154,12 @@ export class SoleWriter {
     this.#lease.close()
   }
 
-  /** Takes the lease, follows the archive to its end, and begins a tenure. A start displaces a live holder, a standby waits for its end, and a restart fails. */
+  /** Takes the lease, follows the archive to its end, and begins a tenure. */
   async #succeed(
     follower: LogFollower,
     history: string,
     hasPassword: boolean | null,
-    role: 'start' | 'restart' | 'standby',
+    role: LeaseRequest['role'],
   ): Promise<void> {
     const { node, takeover } = this.#parts
     const { source, checkRecord } = takeover
@@ -173,12 +168,11 @@ export class SoleWriter {
     const isTaken =
       this.#lease.isHeld ||
       (await this.#lease.acquire({
-        displacesHolder: role === 'start',
+        role,
         history,
         hasPassword,
         isWanted: (record) => {
           checkRecord(record)
-          if (role === 'restart' && hasLiveHolder(record)) return false
           this.gate.restartReason = findUnprobedHolder(record)
           return (record?.history ?? history) === history
         },

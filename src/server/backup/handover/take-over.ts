@@ -18,13 +18,7 @@ import { linkGeneration } from '../format/succession.ts'
 import { readWriter, type WriterRecord } from '../format/writer-record.ts'
 import { JobLease } from '../lease/job-lease.ts'
 import type { Takeover } from '../lease/takeover.ts'
-import {
-  doesHolderAnswer,
-  hasLiveHolder,
-  type LeaseWorld,
-  replacedError,
-  WriterLease,
-} from '../lease/writer-lease.ts'
+import { doesHolderAnswer, type LeaseWorld, replacedError, WriterLease } from '../lease/writer-lease.ts'
 import { type DirectoryMarker, readMarker, wasLastHolder, writeMarker } from '../restore/directory-marker.ts'
 import {
   chooseHistory,
@@ -172,7 +166,7 @@ async function keepDirectory(
   await writeMarker(world.disk, marker)
   const lease = new WriterLease({ ...world, store }, marker.token)
   const isTaken = await lease.acquire({
-    displacesHolder: true,
+    role: 'start',
     history: history ?? marker.restored?.history ?? family.at(-1)?.id ?? null,
     hasPassword: passwordRequirement(request, hadPassword),
     losesWrites: isReplacement,
@@ -207,7 +201,8 @@ async function restoreLocation(
   location: Location,
   { history, beginsHistory }: { readonly history: string; readonly beginsHistory: boolean },
 ): Promise<Takeover> {
-  const { source, nodeId, logSegmentBytes, isRestart = false } = request
+  const { source, nodeId, logSegmentBytes } = request
+  const role = request.isRestart === true ? 'restart' : 'start'
   const { store } = source
   const plan = await planNewest(source, location, history, world.clock.wallMs())
   // A log continues only in a history that holders of the lease have written, and under the same key. Only the link of a new history settles
@@ -236,10 +231,10 @@ async function restoreLocation(
         const isWanted = (record: WriterRecord | null): boolean => {
           // An instance with a password may have taken the lease since the restore began.
           takeover.checkRecord(record)
-          return !(isRestart && hasLiveHolder(record))
+          return true
         }
-        const wish = { displacesHolder: !isRestart, history, hasPassword, losesWrites: true, isWanted }
-        if (!(await lease.acquire(wish))) throw replacedError(store)
+        if (!(await lease.acquire({ role, history, hasPassword, losesWrites: true, isWanted })))
+          throw replacedError(store)
         // A previous holder that stopped during a backup would block this node's backups for minutes.
         const parent = await JobLease.revokeDuring(
           { ...world, store },
@@ -258,7 +253,7 @@ async function restoreLocation(
       kind: 'follows',
       head,
       hasHolder: location.record?.state !== 'released',
-      isRestart,
+      role,
       hasPassword,
     }
   })

@@ -3,7 +3,7 @@ import { type StorageError, storageError, toStorageError } from '../../../base/e
 import type { StoredHeader } from '../format/archive-object.ts'
 import type { WriterRecord } from '../format/writer-record.ts'
 import type { RunSource } from '../objects/run-reader.ts'
-import type { WriterLease } from './writer-lease.ts'
+import type { LeaseRequest, WriterLease } from './writer-lease.ts'
 
 /** The attempts of one start. An old copy of a directory, and then an archive that cannot be continued, each cost one. */
 export const START_ATTEMPTS_MAX = 4
@@ -21,8 +21,7 @@ export type Takeover = {
       readonly head: StoredHeader
       /** Whether another instance may be serving meanwhile. */
       readonly hasHolder: boolean
-      /** See `StartRequest.isRestart`. */
-      readonly isRestart: boolean
+      readonly role: LeaseRequest['role']
       /** See `LeaseRequest.hasPassword`. */
       readonly hasPassword: boolean | null
     }

@@ -49,8 +49,8 @@ export type LeaseWorld = {
 }
 
 export type LeaseRequest = {
-  /** If true, the holder hands over. Otherwise this process waits until the holder has stopped or died. */
-  readonly displacesHolder: boolean
+  /** A start makes a live holder hand over. A standby waits until that holder has stopped or died, and a restart gives up. */
+  readonly role: 'start' | 'standby' | 'restart'
   /** The history to record if the location has no record yet. */
   readonly history: string | null
   /** Whether the record says that a password is required. Null leaves that as it is. */
@@ -95,7 +95,7 @@ export class WriterLease {
     this.#directory = directory
   }
 
-  /** Waits for the lease. Resolves to false once `isWanted` returns false. */
+  /** Waits for the lease. Resolves to false once `isWanted` returns false, or a restart finds a live holder. */
   async acquire(request: LeaseRequest): Promise<boolean> {
     const { store, clock, random } = this.#world
     const holder = randomHex(random, 16)
@@ -109,6 +109,7 @@ export class WriterLease {
         // An earlier attempt with an unknown outcome has succeeded.
         if (found.record?.holder === holder) return this.#hold(found as Known, null)
         if (!request.isWanted(found.record)) return false
+        if (request.role === 'restart' && hasLiveHolder(found.record)) return false
         if (seen?.version !== found.version) seen = { ...found, sinceMs: clock.monotonicMs() }
         const unchangedMs = started.monotonicMs - seen.sinceMs
         if (isFree(found, unchangedMs, request))
@@ -120,7 +121,7 @@ export class WriterLease {
         const mayRetry = !this.#isClosed && (isContended(error) || toStorageError(error).retryable)
         if (!mayRetry || ++failures === WAIT_FAILURES_MAX) throw error
       }
-      const isPrompt = request.displacesHolder && clock.monotonicMs() - beganMs < 2 * TAKEOVER_MS
+      const isPrompt = request.role === 'start' && clock.monotonicMs() - beganMs < 2 * TAKEOVER_MS
       await sleep(clock, isPrompt ? REQUEST_POLL_MS : SLOW_POLL_MS)
     }
   }
@@ -223,7 +224,7 @@ export class WriterLease {
     request: LeaseRequest,
   ): Promise<void> {
     if (record?.state !== 'held') return
-    if (request.displacesHolder) {
+    if (request.role === 'start') {
       await replaceWriter(this.#world, version, { ...record, state: 'requested' })
       this.#world.logger.info('waiting for the previous instance to hand over', { epoch: record.epoch })
     } else if (record.probe === 'answered' && unchangedMs >= PROBE_MS)
@@ -349,7 +350,7 @@ export function replacedError({ location }: ObjectStore, detail: string | null =
 }
 
 /** Whether the record shows a holder that owes no answer. That includes one of release 0.12, which answers no probe. */
-export function hasLiveHolder(record: WriterRecord | null): boolean {
+function hasLiveHolder(record: WriterRecord | null): boolean {
   return record !== null && !isTimed(record)
 }
 
@@ -375,13 +376,9 @@ function isTimed({ state, probe }: WriterRecord): boolean {
 }
 
 /** Whether the caller may take the lease. `unchangedMs`: how long the caller has seen this version of the record. */
-function isFree(
-  { record, version }: FoundWriter,
-  unchangedMs: number,
-  { displacesHolder }: LeaseRequest,
-): boolean {
-  if (version === null && displacesHolder) return true
-  if (record?.state === 'released') return displacesHolder || unchangedMs >= RELEASED_MS
+function isFree({ record, version }: FoundWriter, unchangedMs: number, { role }: LeaseRequest): boolean {
+  if (version === null && role === 'start') return true
+  if (record?.state === 'released') return role === 'start' || unchangedMs >= RELEASED_MS
   return unchangedMs >= TAKEOVER_MS && (record === null || isTimed(record))
 }
 
