@@ -145,8 +145,7 @@ test('nodes of different clusters keep serving and report each other', async () 
     node.changes = WITH_MEMBERS
     node.start(unchecked)
   }
-  // The nodes probe every five seconds. A probe informs only one side if the other's refusal overtakes its hello.
-  await cluster.run(12_000)
+  await cluster.run(7_000)
   assert.deepEqual(cluster.nodes.map(foreignPeersOf), [['n2'], ['n1']])
   assert.deepEqual(
     cluster.nodes.map(({ failure }) => failure),

@@ -312,9 +312,12 @@ export class PeerConnection {
     const ours = this.#localEnd.hello()
     const isForeign = hello.clusterId !== '' && ours.clusterId !== '' && hello.clusterId !== ours.clusterId
     if (isForeign) {
-      this.#refuse(
+      this.#isRefused = true
+      this.#callbacks.onProblem(
         `closing a peer connection: node ${hello.nodeId} belongs to cluster ${hello.clusterId}, this node to ${ours.clusterId}`,
       )
+      // The peer needs this end's hello to report the mismatch too, and `close` would drop it if it is still queued.
+      this.#connection.end()
       return
     }
     this.#claim = { hello, wallMs }
