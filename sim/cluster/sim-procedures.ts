@@ -38,8 +38,10 @@ export function addProcedures(
         clock.setTimer(0, step)
       }),
     isSliceOver: () => random.next() < SLICE_END_CHANCE,
-    start: (_run, code) => code(),
-    resume: () => {},
+    start(_run, code) {
+      code()
+      return () => {}
+    },
     awaitRejections: () => {},
     refusalOf: () => null,
     report: () => {},

@@ -22,10 +22,8 @@ export interface ProcedureHost {
   drive<Result>(task: Generator<void, Result, void>): Promise<Result>
   /** Whether the task has run for so long that it should end its step, so that the thread can serve other requests. */
   isSliceOver(): boolean
-  /** Runs the first part of a call's code. */
-  start(run: ProcedureRun, code: () => void): void
-  /** Announces that the call's code continues after the current step. */
-  resume(run: ProcedureRun): void
+  /** Runs the first part of a call's code. Returns a function which announces that the code continues after the current step. */
+  start(run: ProcedureRun, code: () => void): () => void
   /** Delays the next step until unhandled rejections have been reported, which takes a turn of the event loop. */
   awaitRejections(): void
   /** Why the call must not run, in the form of `abandon`. Null unless an earlier call has forced a restart of the thread. */

@@ -33,7 +33,6 @@ export class ThreadHost implements ProcedureHost {
   /** The names of the module's procedures, in the order that the node's thread knows. */
   names: readonly string[] = []
   readonly #contexts = new AsyncLocalStorage<Context>()
-  readonly #started = new WeakMap<ProcedureRun, Context>()
   readonly #marker: CodeMarker
   readonly #bans: readonly Ban[]
   readonly #logger: Logger
@@ -97,17 +96,13 @@ export class ThreadHost implements ProcedureHost {
     return performance.now() >= this.#sliceEndMs
   }
 
-  start(run: ProcedureRun, code: () => void): void {
+  start(run: ProcedureRun, code: () => void): () => void {
     const owner = this.names.indexOf(run.procedure) + 1
     this.#lastCall = (this.#lastCall + 1) | 0
     const context = { owner, call: this.#lastCall, checksum: checksumOf(run.identity), run }
-    this.#started.set(run, context)
     this.#marker.enter(context)
     this.#contexts.run(context, code)
-  }
-
-  resume(run: ProcedureRun): void {
-    this.#marker.enter(this.#started.get(run) as Context)
+    return () => this.#marker.enter(context)
   }
 
   awaitRejections(): void {

@@ -185,11 +185,11 @@ export class CallRun implements ProcedureRun, ProcedureSession {
     const { host, round } = this.#parts as BatchParts
     const refusal = host.refusalOf(this)
     if (refusal !== null) return this.abandon(refusal)
-    host.start(this, () => void this.#callFunction())
+    const resume = host.start(this, () => void this.#callFunction())
     yield
     while (this.#deferred.length > 0 && !this.#isStopped) {
       if (round.elapsedMs() > deadlineMs) this.abandon(`ran for more than ${CALL_MS_MAX / 1_000} s`)
-      else if (this.#stepDeferred()) host.resume(this)
+      else if (this.#stepDeferred()) resume()
       yield
     }
     if (this.#interruption !== null) throw this.#interruption.error
