@@ -53,6 +53,8 @@ const TYPED_ARRAY_NUMBERS = new Map<string, number>(TYPED_ARRAYS.map(({ name }, 
 
 /** Deeper values are encoded and decoded without recursion. */
 export const SHALLOW_DEPTH = 512
+/** A type tag and a count. */
+const HEADER_BYTES = 5
 const SHORT_BIGINT_CHARS = 400
 /** The cost of a value against the decoder's budget, roughly proportional to its memory. Any other value costs 1. */
 const [CONTAINER_COST, TYPED_ARRAY_COST, DEEP_CONTAINER_COST] = [4, 8, 32]
@@ -163,8 +165,10 @@ export class Encoder {
 
   value(value: unknown, depth: number): void {
     if (typeof value === 'string') this.#string(value)
-    else if (typeof value === 'number') this.#number(value)
-    else if (typeof value === 'boolean') this.#tag(value ? Tag.true : Tag.false, 0)
+    else if (typeof value === 'number') {
+      if (Object.is(value | 0, value)) this.#header(Tag.int32, value >>> 0, 0)
+      else this.#float64(Tag.float64, value)
+    } else if (typeof value === 'boolean') this.#tag(value ? Tag.true : Tag.false, 0)
     else if (value === undefined || value === null) this.#tag(value === null ? Tag.null : Tag.undefined, 0)
     else if (typeof value === 'bigint') this.#bigint(value)
     else if (depth >= SHALLOW_DEPTH) this.#deep(value)
@@ -201,27 +205,25 @@ export class Encoder {
 
   /** Writes a type tag, and reserves space for `moreBytes` after it. */
   #tag(tag: number, moreBytes: number): void {
-    const neededBytes = this.at + 1 + moreBytes
-    if (neededBytes > this.#end) {
-      if (!this.#mayGrow) throw NO_SPACE
-      const grown = Buffer.allocUnsafe(Math.max(neededBytes + INITIAL_BYTES, this.bytes.length * 2))
-      this.bytes.copy(grown, 0, 0, this.at)
-      this.bytes = grown
-      this.#view = viewOf(grown)
-      this.#end = grown.length
-    }
+    if (this.at + 1 + moreBytes > this.#end) this.#grow(1 + moreBytes)
     this.bytes[this.at++] = tag
   }
 
+  /** As `#tag`, with a count after the tag. */
   #header(tag: number, count: number, moreBytes: number): void {
-    this.#tag(tag, 4 + moreBytes)
-    this.#view.setUint32(this.at, count, true)
-    this.at += 4
+    if (this.at + HEADER_BYTES + moreBytes > this.#end) this.#grow(HEADER_BYTES + moreBytes)
+    this.bytes[this.at] = tag
+    this.#view.setUint32(this.at + 1, count, true)
+    this.at += HEADER_BYTES
   }
 
-  #number(value: number): void {
-    if (Object.is(value | 0, value)) this.#header(Tag.int32, value >>> 0, 0)
-    else this.#float64(Tag.float64, value)
+  #grow(moreBytes: number): void {
+    if (!this.#mayGrow) throw NO_SPACE
+    const grown = Buffer.allocUnsafe(Math.max(this.at + moreBytes + INITIAL_BYTES, this.bytes.length * 2))
+    this.bytes.copy(grown, 0, 0, this.at)
+    this.bytes = grown
+    this.#view = viewOf(grown)
+    this.#end = grown.length
   }
 
   #float64(tag: number, value: number): void {
@@ -247,7 +249,7 @@ export class Encoder {
         bits |= code
         bytes[at + index] = code
       }
-      this.at += bits <= 0xff ? length : -5
+      this.at += bits <= 0xff ? length : -HEADER_BYTES
       if (bits <= 0xff) return
     }
     const isWide = /[\u0100-\uffff]/.test(text)
@@ -384,7 +386,7 @@ export class Decoder {
       case Tag.bigint:
         return this.#bigint()
       case Tag.latin1:
-        return this.#latin1(this.#take(this.#count()), this.at)
+        return this.#latin1()
       case Tag.utf16:
         return this.#bytes.toString('utf16le', this.#take(2 * this.#count()), this.at)
       case Tag.date:
@@ -413,8 +415,10 @@ export class Decoder {
     return at
   }
 
-  #count(): number {
+  /** Reads the count after a tag, and charges the `cost` that the value has in addition to the 1 of every value. */
+  #count(cost = 0): number {
     if (this.#length - this.at < 4) throw malformed('it is truncated')
+    if ((this.#budget -= cost) < 0) throw tooManyValues()
     this.at += 4
     return this.#view.getUint32(this.at - 4, true)
   }
@@ -424,8 +428,12 @@ export class Decoder {
     if (this.#budget < 0) throw tooManyValues()
   }
 
-  #latin1(start: number, end: number): string {
-    const length = end - start
+  #latin1(): string {
+    const length = this.#count()
+    const start = this.at
+    const end = start + length
+    if (end > this.#length) throw malformed('it is truncated')
+    this.at = end
     if (length > SHORT_STRING_CHARS) return this.#bytes.latin1Slice(start, end)
     // Words are read from the end. The last one may reach into the length that precedes the string.
     const view = this.#view
@@ -451,8 +459,7 @@ export class Decoder {
   }
 
   #array(depth: number): unknown[] {
-    const length = this.#count()
-    this.#spend(CONTAINER_COST - 1)
+    const length = this.#count(CONTAINER_COST - 1)
     // Most arrays are this short, and the first `push` allocates 17 elements. V8 would clone a preallocated array as a sparse one.
     if (length === 1) return [this.value(depth)]
     if (length === 2) return [this.value(depth), this.value(depth)]
@@ -464,8 +471,9 @@ export class Decoder {
   }
 
   #object(depth: number): object {
-    const count = this.#count()
-    this.#spend(CONTAINER_COST - 1 + count)
+    const count = this.#count(CONTAINER_COST - 1)
+    // Each name costs as much as a value. The check at the first value covers them.
+    this.#budget -= count
     const object: Record<string, unknown> = {}
     for (let left = count; left > 0; left--) setMember(object, this.#name(), this.value(depth))
     return object
@@ -474,7 +482,7 @@ export class Decoder {
   /** Every form of a name checks the bounds of the bytes after its tag, which covers the tag. */
   #name(): string {
     const tag = this.#bytes[this.at++]
-    if (tag === Tag.latin1) return this.#latin1(this.#take(this.#count()), this.at)
+    if (tag === Tag.latin1) return this.#latin1()
     if (tag === Tag.utf16) return this.#bytes.toString('utf16le', this.#take(2 * this.#count()), this.at)
     const name = tag === Tag.listedName ? this.#names[this.#bytes[this.#take(1)] as number] : undefined
     if (name === undefined) throw malformed('a property name is not a string')
@@ -516,10 +524,9 @@ export class Decoder {
   }
 
   #typedArray(): ArrayBufferView {
-    const length = this.#count()
+    const length = this.#count(TYPED_ARRAY_COST - 1)
     const Type = TYPED_ARRAYS[this.#bytes[this.#take(1)] as number]
     if (Type === undefined) throw malformed('unknown type of array')
-    this.#spend(TYPED_ARRAY_COST - 1)
     const from = this.#take(length * Type.BYTES_PER_ELEMENT)
     const copy = this.#isPooled ? pooledArray(Uint8Array, this.at - from) : new Uint8Array(this.at - from)
     this.#bytes.copy(copy, 0, from, this.at)
