@@ -79,6 +79,7 @@ export class Group<Command, Reply> {
   readonly #replicaHealth: ReplicaHealth
   readonly #failures: FailureHandler<Command, Reply>
   #isPumpScheduled = false
+  #isCarryingOut = false
   #isStopped = false
   #ticks = 0
   #isQuiescent = false
@@ -621,7 +622,12 @@ export class Group<Command, Reply> {
       this.isLeader && (this.#proposalPauses > 0 || isFull || this.#world.transport.isTimeUncertain)
     if (!isHeld) this.#parts.proposer.proposePending()
     this.#parts.reader.askRound()
-    this.#parts.runner.run()
+    this.#isCarryingOut = true
+    try {
+      this.#parts.runner.run()
+    } finally {
+      this.#isCarryingOut = false
+    }
     if (gate !== undefined && this.raft.commit < this.raft.lastIndex) gate.onUncommitted()
     this.logRepair.afterRun()
     if (this.#isFit) this.#parts.compactor.consider()
@@ -643,7 +649,9 @@ export class Group<Command, Reply> {
     this.raft.applied(index)
     this.#parts.reader.runGranted()
     this.#callbacks.onApplied()
-    this.schedule()
+    // Most entries are applied inside the pump, which then takes the next Ready itself. Only the proposals and the appends that it has
+    // held back need another.
+    if (!this.#isCarryingOut || !this.isLeader || this.#parts.proposer.pendingCommands > 0) this.schedule()
   }
 
   #onFlushed(): void {
