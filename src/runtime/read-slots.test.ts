@@ -49,7 +49,6 @@ test('a small read round-trips through a slot, and a large one is rejected', () 
 test('every field of a forwarded read round-trips through a slot', () => {
   const request: ViewRequest = {
     kind: 'forwarded',
-    isSearch: true,
     shard: 'shard',
     read: '\0\xff',
     number: 1,

@@ -232,7 +232,6 @@ test('the reads of a snapshot that start together reach an idle worker in one me
   const request = {
     kind: 'forwarded',
     read: '',
-    isSearch: false,
     shard: SHARD,
     snapshot: SNAPSHOT,
     ...limits,

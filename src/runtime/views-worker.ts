@@ -181,7 +181,7 @@ setInterval(() => postings.poll(), POLL_MS).unref()
 const logical = new SharedClock(sharedClock)
 const direct = new DirectServer(
   channel,
-  new DirectReads(host, READ_PLANNER, {
+  new DirectReads(host, {
     wallMs: Date.now,
     monotonicMs: host.monotonicMs,
     offsetAt: (wallMs) => logical.offsetAt(wallMs),

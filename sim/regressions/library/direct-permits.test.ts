@@ -5,7 +5,6 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import type { Collection, Database } from '../../../src/api/api.ts'
-import { READ_PLANNER } from '../../../src/api/operations/reads/plan-read.ts'
 import { StateStore } from '../../../src/replica/state/state-store.ts'
 import { SharedClock } from '../../../src/runtime/shared-clock.ts'
 import { ShardSchedule } from '../../../src/server/tables/compaction/shard-schedule.ts'
@@ -54,7 +53,7 @@ function scenario(title: string, script: (rig: Rig, t: TestContext) => Promise<v
       Object.assign(node.views, { direct })
       const db = await connected.connect()
       await db.tables.create('rows', { schema: { n: 'integer' }, hashTag: 'a' })
-      const reads = new DirectReads(opens.calls[0]?.this as ViewHost, READ_PLANNER, {
+      const reads = new DirectReads(opens.calls[0]?.this as ViewHost, {
         wallMs: () => own.wallMs(),
         monotonicMs: () => own.monotonicMs(),
         offsetAt: (wallMs) => shared.offsetAt(wallMs),

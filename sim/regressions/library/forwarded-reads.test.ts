@@ -90,7 +90,7 @@ for (const nodes of [1, 3])
       await wait(2_000)
       await plain.update([1], { until: new Date(1) })
       await wait(200)
-      const [watch, plans] = [watchViews(t), t.mock.method(READ_PLANNER, 'planSearch').mock]
+      const [watch, plans] = [watchViews(t), t.mock.method(READ_PLANNER, 'plan').mock]
       const where = { tenant: 'a' }
       const searches: [search: () => Promise<{ id: unknown }[]>, ids: number[], reply: string][] = [
         [() => plain.search([0, 0], { fields: [] }), [0, 2, 3], 'answered'],

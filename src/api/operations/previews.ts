@@ -24,7 +24,6 @@ import { tableLayoutOf } from '../../state/tables/executor/table.ts'
 import { watchedFields } from '../../state/tables/executor/unique-values.ts'
 import { cellsIn, hashOfCell, type Key } from '../../state/tables/values/cells.ts'
 import { type RowBlock, valuesIn } from '../../state/tables/values/row-block.ts'
-import type { RelatedRead } from '../related-arguments.ts'
 import type { Layout } from '../staged-writes.ts'
 import type { Id, Row } from '../value-types.ts'
 import { partsOf } from '../write-arguments.ts'
@@ -36,8 +35,7 @@ import {
   planPreview,
 } from './preview-plan.ts'
 import { actionsOf, type DeleteAction } from './previewed-actions.ts'
-import { readArgumentsOf } from './reads/read-statement.ts'
-import type { ReadArguments } from './reads/row-reads.ts'
+import { type ReadStatement, readArgumentsOf } from './reads/read-statement.ts'
 import { runRead } from './reads/run-read.ts'
 import { targetsOf } from './relations/related-targets.ts'
 import { runRelatedRead } from './relations/run-related-read.ts'
@@ -94,10 +92,7 @@ export function previewOperations(caller: ReadClient): PreviewOperations {
   return {
     preview(statement, rows, deleted, isPartial, layoutVersion, omitsRows, others) {
       const earlier = earlierWritesOf(rows, deleted, isPartial, others)
-      if (statement?.[0] === 'Query' && statement[2] === 'related')
-        return previewRelated(caller, statement[1], statement[3]?.[0] as RelatedRead, earlier)
-      if (statement?.[0] === 'Query')
-        return previewRead(caller, statement[1], readArgumentsOf(statement), earlier)
+      if (statement?.[0] === 'Query') return previewRead(caller, statement, earlier)
       const mayOmitRows = statement?.[0] === 'Update' || statement?.[0] === 'Insert'
       return previewWrite(caller, {
         change: statement,
@@ -109,28 +104,17 @@ export function previewOperations(caller: ReadClient): PreviewOperations {
   }
 }
 
-function previewRead(
-  caller: ReadClient,
-  name: string,
-  args: ReadArguments,
-  earlier: EarlierWrites,
-): Promise<Preview> {
-  const read: Action<Table, Preview> = (call, resolved) =>
-    runRead(call, newestVersion(call, resolved), [...args, earlier], caller.forwardsReads)
-  return caller.read('Query', name, read, [args, earlier], args[1])
-}
-
-function previewRelated(
-  caller: ReadClient,
-  name: string,
-  read: RelatedRead,
-  earlier: EarlierWrites,
-): Promise<Preview> {
-  const targets = [caller.targetOf('Query', name), ...targetsOf(caller, read)]
-  const options = { acceptsEncoded: caller.forwardsReads }
-  const run: Action<Table, unknown> = (call, resolved) =>
-    runRelatedRead(call, newestVersion(call, resolved), targets, ['related', read, earlier], options)
-  return caller.read('Query', name, run, [read, earlier], read.ids ?? read) as Promise<Preview>
+function previewRead(caller: ReadClient, statement: ReadStatement, earlier: EarlierWrites): Promise<Preview> {
+  const { 1: name } = statement
+  const { forwardsReads: acceptsEncoded } = caller
+  const args = readArgumentsOf(statement)
+  const related = args[0] === 'related' ? args[1] : null
+  const targets = args[0] === 'related' ? [caller.targetOf('Query', name), ...targetsOf(caller, related)] : []
+  const read: Action<Table, unknown> = (call, resolved) =>
+    related === null
+      ? runRead(call, newestVersion(call, resolved), [...args, earlier], acceptsEncoded)
+      : runRelatedRead(call, newestVersion(call, resolved), targets, related, { acceptsEncoded, earlier })
+  return caller.read('Query', name, read, [args, earlier], related?.ids ?? args[1]) as Promise<Preview>
 }
 
 function previewWrite(caller: ReadClient, given: WritePreview): Promise<Preview> {

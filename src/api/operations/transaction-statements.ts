@@ -5,12 +5,9 @@ import type { MemberRequest } from '../../server/tables/commits/commit-request.t
 import type { RowRequest } from '../../server/tables/commits/resolve-statements.ts'
 import type { PlanContext } from '../../server/tables/statements/row-plan.ts'
 import { invalidArgument, STATEMENTS_MAX } from '../arguments.ts'
-import type { RelatedRead } from '../related-arguments.ts'
 import { STAGED_ROWS_MAX } from '../staged-writes.ts'
 import type { Observed } from './preview-plan.ts'
-import { type ReadStatement, readArgumentsOf } from './reads/read-statement.ts'
-import { rowReadOf } from './reads/row-reads.ts'
-import { planRelated, type RelatedPlan } from './relations/plan-related.ts'
+import { plannerOf, type ReadStatement, readArgumentsOf } from './reads/read-statement.ts'
 import { targetsOf } from './relations/related-targets.ts'
 import { type Namer, type RowChange, requestOf, type Use } from './write-operations.ts'
 
@@ -35,35 +32,19 @@ export function statementRequest(caller: Namer, statement: Statement, drawn: Dra
   const { 0: method, 1: name } = statement
   const target = caller.targetOf(method, name)
   const drawSeed = ({ random }: PlanContext): number => (drawn.seed ??= random.u32())
-  if (statement[2] === 'related') {
-    const read = relatedReadOf(caller, statement[3]?.[0] as RelatedRead, drawSeed)
-    return { database: target.database, name: target.name, method, expected: use.expected, ...read }
-  }
-  const { planner, output, compared } = rowReadOf(readArgumentsOf(statement, use.isLocal !== true), drawSeed)
+  const read = readArgumentsOf(statement, use.isLocal !== true)
+  const related = read[0] === 'related' ? targetsOf(caller, read[1]) : undefined
+  const { planner, output, compared } = plannerOf(read, drawSeed)
   return {
     database: target.database,
     name: target.name,
     method,
     revealsRows: false,
+    related,
     planner,
     output,
     compared,
     expected: use.expected,
-  }
-}
-
-function relatedReadOf(
-  caller: Namer,
-  read: RelatedRead,
-  drawSeed: (call: PlanContext) => number,
-): Pick<RowRequest, 'related' | 'planner' | 'output'> {
-  const related = targetsOf(caller, read)
-  let plan: RelatedPlan
-  return {
-    related,
-    planner: (call, table, others = []) =>
-      (plan = planRelated(call, [table, ...others], read, () => drawSeed(call))),
-    output: (_, summary) => plan.resultOf(summary),
   }
 }
 

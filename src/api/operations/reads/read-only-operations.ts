@@ -18,7 +18,7 @@ import type { OperationContext } from '../context.ts'
 import { type RowOperations, rowOperations } from '../row-operations.ts'
 import type { ReadClient, ServiceClient } from '../service-client.ts'
 import { valuesOfRead } from './read-options.ts'
-import { snapshotReader, snapshotUseOf } from './snapshot-reader.ts'
+import { snapshotReader } from './snapshot-reader.ts'
 
 /** `name`, `collection` and `shardValue` are those of the first read, which chose the group. */
 export type ReadToken = {
@@ -200,9 +200,5 @@ export function requireSnapshotId(
 
 function tokenReader(call: Call, token: ReadToken, table: Table, target: OfTable): Call['reader'] {
   firstShard(token)
-  const use = snapshotUseOf(call, token.id, table, target)
-  return snapshotReader(call, table, (shard) => ({
-    ...use,
-    id: requireSnapshotId(call, token, table, shard),
-  }))
+  return snapshotReader(call, [table], [target], (shard) => requireSnapshotId(call, token, table, shard))
 }

@@ -69,7 +69,6 @@ const OPTIONS = {
   count: FILTER_OPTIONS,
 }
 export const DEFAULT_PAGE_ROWS = 100
-const NEW_SEED: DrawSeed = ({ random }) => random.u32()
 const INVALID_ORDER = "orderBy must map fields to 'asc' or 'desc', for example { year: 'desc' }"
 
 type Projection = Pick<QueryRequest, 'output' | 'orderBy'> & {
@@ -86,7 +85,7 @@ type RowRead = { readonly [Name in 'output' | 'compared']: NonNullable<ResultSha
   readonly planner: (call: PlanContext, table: Table) => RowPlan
 }
 /** Returns the seed of a random sample. */
-type DrawSeed = (call: PlanContext) => number
+export type DrawSeed = (call: PlanContext) => number
 /** `selection` has the keys of a `get`, or the options of any other read. Only a `get` has separate `options`. */
 export type ReadArguments = readonly [
   operation: 'get' | 'query' | 'page' | 'count' | 'aggregate',
@@ -108,7 +107,7 @@ export function checkReadOptions(read: readonly [...ReadArguments, ...unknown[]]
 /** The arguments must have passed `checkReadOptions`. */
 export function rowReadOf(
   { 0: operation, 1: selection, 2: options, 3: mayPack }: readonly [...ReadArguments, ...unknown[]],
-  drawSeed: DrawSeed = NEW_SEED,
+  drawSeed: DrawSeed,
 ): RowRead {
   switch (operation) {
     case 'get':

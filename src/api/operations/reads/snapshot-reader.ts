@@ -10,33 +10,38 @@ import { fingerprintOf } from '../../../server/tables/reader/read-snapshots.ts'
 import type { SnapshotUse, ViewReply, ViewRequest } from '../../../server/views/view-messages.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { primaryKeyOf, type ScalarValue } from '../../../state/tables/columns/schema.ts'
+import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { cellsIn } from '../../../state/tables/values/cells.ts'
 
-export function snapshotUseOf(call: Call, id: string, table: Table, target: OfTable): SnapshotUse {
-  return {
-    step: 'read',
-    id,
-    database: databaseOf(call, target),
-    name: target.name,
-    fingerprint: fingerprintOf(table),
-  }
-}
-
-/** Reads one table from snapshots, on whichever nodes hold them. `snapshotOf` may refuse a shard. */
+/**
+ * Reads `tables` from snapshots, on whichever nodes hold them. `targets` has the names under which the client knows the tables. `idOf`
+ * returns the ID of a shard's snapshot, or refuses the shard.
+ */
 export function snapshotReader(
   call: Call,
-  table: Table,
-  snapshotOf: (shard: ByteString) => SnapshotUse,
+  tables: readonly Table[],
+  targets: readonly OfTable[],
+  idOf: (shard: ByteString) => string,
 ): Call['reader'] {
   const { reader } = call
+  const fingerprints = tables.map(fingerprintOf)
+  const positionOf = (shard: ByteString): number =>
+    tables.findIndex((table) => tableLayoutOf(table).shards.includes(shard))
+  const useOf = (shard: ByteString): SnapshotUse => {
+    const at = positionOf(shard)
+    const target = targets[at] as OfTable
+    const fingerprint = fingerprints[at] as string
+    return {
+      step: 'read',
+      id: idOf(shard),
+      database: databaseOf(call, target),
+      name: target.name,
+      fingerprint,
+    }
+  }
   const ask = async (shard: ByteString, request: ViewRequest): Promise<ViewReply> => {
-    const snapshot = snapshotOf(shard)
-    const reply = await reader.ask(
-      shard,
-      { ...withoutKeyLookup(table, request), snapshot },
-      false,
-      readSignal(call),
-    )
+    const asked = { ...withoutKeyLookup(tables[positionOf(shard)] as Table, request), snapshot: useOf(shard) }
+    const reply = await reader.ask(shard, asked, false, readSignal(call))
     if (reply.kind === 'refused' && hasReason(reply, 'snapshotLost'))
       throw storageError('transactionExpired', { message: reply.message })
     return reply
@@ -47,9 +52,10 @@ export function snapshotReader(
     ask,
     askAt: ask,
     nextSequence: async () => 1,
-    async run(request, targets, signal) {
+    async run(request, shards, signal) {
       if (request.kind !== 'forwarded') return null
-      return reader.run({ ...request, snapshot: snapshotOf(request.shard) }, targets, signal)
+      const pinned = shards.map((one) => ({ ...one, snapshot: useOf(one.shard) }))
+      return reader.run({ ...request, snapshot: pinned[0]?.snapshot as SnapshotUse }, pinned, signal)
     },
     countDeleted: async () => null,
   }
@@ -67,9 +73,7 @@ export async function withOwnSnapshots<Result>(
   if (call.reader.isSnapshot) return read(call)
   const { reader } = call
   const opened = new Map<ByteString, string>()
-  const inSnapshot = snapshotReader(call, table, (shard) =>
-    snapshotUseOf(call, opened.get(shard) as string, table, table),
-  )
+  const inSnapshot = snapshotReader(call, [table], [table], (shard) => opened.get(shard) as string)
   const ask = async (shard: ByteString, request: ViewRequest): Promise<ViewReply> => {
     if (!opened.has(shard))
       opened.set(shard, await call.openSnapshot(shard, () => randomHex(call.random, 16), readSignal(call)))

@@ -5,7 +5,7 @@
 
 import { routeKeys } from '../../../server/tables/shards/shard-routing.ts'
 import type { PlanContext, RowPlan, StatementResult } from '../../../server/tables/statements/row-plan.ts'
-import type { RelatedStep } from '../../../server/views/planned-related.ts'
+import type { ReadStep } from '../../../server/views/read-planner.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { totalOrder } from '../../../state/tables/executor/relations/ranking.ts'
 import type { Found } from '../../../state/tables/executor/relations/related-effect.ts'
@@ -37,7 +37,7 @@ import { storedIds } from '../row-keys.ts'
 import { malformed, type Outer, requireList, requireObject, StepPlanner } from './plan-steps.ts'
 
 export type RelatedPlan = RowPlan & {
-  readonly steps: readonly RelatedStep[]
+  readonly steps: readonly ReadStep[]
   resultOf(summary: StatementResult): RelatedResult
 }
 

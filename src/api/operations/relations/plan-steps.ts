@@ -19,7 +19,7 @@ import {
   valuesOfFilter,
 } from '../../../server/tables/shards/shard-routing.ts'
 import { rowFilterOf } from '../../../server/tables/statements/select-rows.ts'
-import type { RelatedAccess, RelatedStep } from '../../../server/views/planned-related.ts'
+import type { ReadStep, RelatedAccess } from '../../../server/views/read-planner.ts'
 import type { Table } from '../../../state/tables/catalog/tables.ts'
 import { DataType, type Field, isComparable } from '../../../state/tables/columns/schema.ts'
 import { idFieldOf, shardKeyOf } from '../../../state/tables/columns/sharding.ts'
@@ -51,7 +51,7 @@ type Key = { readonly column: JoinColumn; readonly field: Field; readonly name: 
 
 export class StepPlanner {
   /** By step number. */
-  readonly steps: RelatedStep[] = []
+  readonly steps: ReadStep[] = []
   readonly warnings: NonNullable<RelatedResult['warnings']>[number][] = []
   /** The label of the first join that uses a sharded table, and can lead to another tenant's or an unsharded table. */
   leavesTenant: string | null = null
@@ -122,12 +122,12 @@ export class StepPlanner {
 
   /** Adds the order of a step to its shape in the activity report. */
   recordOrder({ number }: Step, orderBy: readonly OrderKey[]): void {
-    const step = this.steps[number] as RelatedStep
+    const step = this.steps[number] as ReadStep
     if (orderBy.length > 0) this.steps[number] = { ...step, shape: { ...step.shape, orderBy } }
   }
 
   recordKind({ number }: Step, kind: string): void {
-    const step = this.steps[number] as RelatedStep
+    const step = this.steps[number] as ReadStep
     this.steps[number] = { ...step, shape: kind === 'get' ? { kind } : { ...step.shape, kind } }
   }
 

@@ -40,7 +40,7 @@ export function relatedOperations(caller: ReadClient): RelatedOperations {
       const targets = [caller.targetOf('Query', name), ...targetsOf(caller, read)]
       const options = { acceptsEncoded: caller.forwardsReads, token }
       const action: Action<Table, unknown> = (call, table) =>
-        runRelatedRead(call, table, targets, ['related', read], options)
+        runRelatedRead(call, table, targets, read, options)
       return caller.read('Query', name, action, read, read.ids ?? read) as Promise<RelatedResult>
     },
     searchRelated(name, method, query, options, read) {
@@ -48,7 +48,7 @@ export function relatedOperations(caller: ReadClient): RelatedOperations {
       const search = searcherOf(method, query, options)
       const action: Action<Table, readonly [HitLists, RelatedResult]> = async (call, table) => {
         const run = (one: object, acceptsEncoded = false): Promise<RelatedResult> =>
-          runRelatedRead(call, table, targets, ['related', one as RelatedRead], {
+          runRelatedRead(call, table, targets, one as RelatedRead, {
             acceptsEncoded,
           }) as Promise<RelatedResult>
         const { tables, tests } = read

@@ -66,7 +66,7 @@ export type ProgramTarget = {
   readonly shard: ByteString
   readonly layout: TableLayout
   readonly sequence: number | null
-  /** Set for each shard of a read with relations in a read-only transaction. */
+  /** Set in a read-only transaction. */
   readonly snapshot?: SnapshotUse | undefined
 }
 
@@ -149,7 +149,7 @@ export class ShardReader {
     }
     if (this.#isStopped || !targets.every(canRun)) return null
     const reply = await (request.kind === 'forwarded' && request.snapshot !== undefined
-      ? this.#runInSnapshot(request, request.snapshot, targets, signal)
+      ? this.#runInSnapshot(request, targets, signal)
       : views.ask('', request, 0, signal))
     if (reply?.kind === 'answered' && reply.related !== undefined)
       for (const { shard, plan } of reply.related.slowScans) this.#slowScans.record(tableNameOf(shard), plan)
@@ -163,15 +163,14 @@ export class ShardReader {
   /** Checks that this node's snapshot has each target, and then runs the read on it. */
   #runInSnapshot(
     request: ForwardedRequest,
-    use: SnapshotUse,
     [target, ...rest]: readonly ProgramTarget[],
     signal?: CancelSignal,
   ): Promise<ViewReply | null> {
     const { views, readSnapshots } = this.#sources
-    const { shard, snapshot = use } = target as ProgramTarget
-    return readSnapshots.serve(shard, snapshot, (_, nowMs) =>
+    const { shard, snapshot } = target as ProgramTarget
+    return readSnapshots.serve(shard, snapshot as SnapshotUse, (_, nowMs) =>
       rest.length > 0
-        ? this.#runInSnapshot(request, use, rest, signal)
+        ? this.#runInSnapshot(request, rest, signal)
         : views.ask(request.shard, { ...request, nowMs }, 0, signal),
     )
   }

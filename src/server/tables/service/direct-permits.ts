@@ -104,17 +104,16 @@ export class DirectPermits {
   #record(caller: Caller, served: readonly ServedReads[]): void {
     const { clock, catalog, activity } = this.#sources
     const nowMs = clock.monotonicMs()
-    for (const { shard, isSearch, shapeKey, shape, samples, related } of served) {
+    for (const { shard, isSearch, shapeKey, steps, samples, related } of served) {
       const { collection: id, number } = parseShardId(shard)
       const table = tableWithId(catalog.known, id)
-      const tables = related && this.#tablesOf(related.served[0] ?? [])
+      const tables = related[0] && this.#tablesOf(related[0])
       for (let at = 0; table !== null && at < samples.length; at += 3) {
         const startedMs = nowMs - (samples[at] as number)
         const call = new TrackedCall(0, isSearch ? 'Search' : 'Query', caller, table, startedMs)
-        if (related !== undefined)
-          call.onRelated(tables ?? [], related.served[at / 3] ?? [], () => related.steps)
+        if (tables !== undefined) call.onRelated(tables, related[at / 3] ?? [], () => steps)
         else {
-          call.onForwarded(table, number, () => shape)
+          call.onForwarded(table, number, () => steps[0]?.shape)
           call.onAnswered(table, {
             shapeKey,
             count: samples[at + 1] as number,
