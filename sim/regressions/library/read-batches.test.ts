@@ -70,6 +70,24 @@ scenario(
   },
 )
 
+scenario('the searches of a batch share its request to the views', async ({ db, batch, wait }, { mock }) => {
+  const posts = await db.tables.create('posts', { analyzer: 'standard', schema: {} })
+  await posts.insert(['red fox', 'red hen', 'owl'].map((text, id) => ({ id, text })))
+  await wait(2_000)
+  const requests = mock.method(ShardReader.prototype, 'run').mock
+  const search = async (word: string, offset = 0): Promise<unknown> =>
+    (await posts.search(word, { offset })).map(({ id }) => id)
+  // The gateway runs the search with an offset, but still within the batch.
+  assert.deepEqual(await batch(() => [search('red'), read(db, 'a'), search('owl'), search('red', 1)]), {
+    results: [[0, 1], 'a', [2], [1]],
+    sent: ['readBatch'],
+  })
+  assert.deepEqual(
+    requests.calls.map(({ arguments: [request] }) => request.kind === 'batch' && request.reads.length),
+    [3],
+  )
+})
+
 scenario('a view that is not ready declines only its own reads', async ({ db, batch }, { mock }) => {
   mock.getter(ShardFeed.prototype, 'isIndexing', function (this: ShardFeed) {
     return this.definition.layout?.name === 'b'
