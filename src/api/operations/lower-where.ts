@@ -234,9 +234,10 @@ function member(target: Target, given: unknown, what: string): Syntax {
   const { name, kind, isArray, ignoresCase } = target
   if (target.hasMicroseconds) return anyOf(mapList(given, what, (item, at) => equals(target, item, at)))
   if (isArray) throw invalidArgument(`${what} does not apply to arrays; use containsAny`)
-  const items = mapList(given, what, (item, at) =>
+  const all = mapList(given, what, (item, at) =>
     item === null ? null : scalar(ignoresCase ? 'string' : kind, item, at),
-  ).filter((_, at) => !target.isTextKey || isEncodable((given as unknown[])[at]))
+  )
+  const items = target.isTextKey ? all.filter((_, at) => isEncodable((given as unknown[])[at])) : all
   // A list of a filter has one type, while a JSON value can have any.
   const lists = Map.groupBy(items, (item) => (item === null ? null : kindOfValue(item)))
   const parts = Array.from(lists, ([type, listed]) => {
