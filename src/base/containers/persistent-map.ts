@@ -1,5 +1,4 @@
 /** An immutable hash map. An update copies only the buckets that it changes, and shares the others with the original. */
-import { slotOf } from '../key-slot.ts'
 
 /** With up to about 65,000 keys, copying a bucket costs no more than copying the table of buckets. */
 const BUCKET_COUNT = 256
@@ -38,5 +37,7 @@ export class PersistentMap<Value> {
 }
 
 function bucketOf(key: string): number {
-  return slotOf(key) % BUCKET_COUNT
+  let hash = 0
+  for (let at = 0; at < key.length; at++) hash = (31 * hash + key.charCodeAt(at)) % BUCKET_COUNT
+  return hash
 }
