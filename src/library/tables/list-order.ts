@@ -26,20 +26,24 @@ export function inListOrder(
 }
 
 function sortByKeys(ids: readonly unknown[], rows: Row[], names: readonly string[]): Row[] {
-  const comparableIn = (key: unknown): string | number =>
-    isPlainObject(key) ? JSON.stringify(names.map((name) => comparableOf(key[name]))) : comparableOf(key)
-  const [name] = names as [string]
-  if (rows.length === ids.length && rows.every((row, at) => row[name] === ids[at])) return rows
-  const positions = new Map<string | number, number>()
-  for (let at = ids.length - 1; at >= 0; at--) positions.set(comparableIn(ids[at]), at)
+  const name = names[0] as string
+  let inOrder = 0
+  while (inOrder < rows.length && rows[inOrder]?.[name] === ids[inOrder]) inOrder += 1
+  if (inOrder === rows.length) return rows
   const isComposite = isPlainObject(ids[0])
-  return rows
-    .map((row) => ({
-      row,
-      at: positions.get(comparableIn(isComposite ? row : row[name])) ?? 0,
-    }))
-    .sort((left, right) => left.at - right.at)
-    .map(({ row }) => row)
+  const unsorted = new Map<string | number, Row>()
+  for (const row of rows) unsorted.set(comparableKey(isComposite ? row : row[name], names), row)
+  const sorted = new Set<Row>()
+  for (const id of ids) {
+    const row = unsorted.get(comparableKey(id, names))
+    if (row !== undefined) sorted.add(row)
+  }
+  // No row may be lost, even if its key is written otherwise than in the list.
+  return sorted.size === rows.length ? [...sorted] : [...sorted.union(new Set(rows))]
+}
+
+function comparableKey(key: unknown, names: readonly string[]): string | number {
+  return isPlainObject(key) ? JSON.stringify(names.map((name) => comparableOf(key[name]))) : comparableOf(key)
 }
 
 /** The fields of the key, or null if the arguments do not show them. */

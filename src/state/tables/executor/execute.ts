@@ -204,7 +204,11 @@ function draftOf(drafts: readonly Draft[], { draft }: RowOperation): Draft {
 }
 
 export function savepointOf(drafts: readonly Draft[]): readonly number[] {
-  return drafts.map(({ own }) => own.versions.length)
+  return drafts.map(versionCountOf)
+}
+
+function versionCountOf({ own }: Draft): number {
+  return own.versions.length
 }
 
 export function rollBack(drafts: readonly Draft[], savepoint: readonly number[]): void {

@@ -19,7 +19,10 @@ import type { TableLayout } from './table.ts'
  * field, which is merged key by key.
  */
 export function keptFields({ storedFields, dynamicField }: TableLayout, given: readonly unknown[]): number[] {
-  return storedFields.filter((id) => given[slotOfField(id)] === undefined || id === dynamicField?.id)
+  const kept: number[] = []
+  for (const id of storedFields)
+    if (given[slotOfField(id)] === undefined || id === dynamicField?.id) kept.push(id)
+  return kept
 }
 
 /**

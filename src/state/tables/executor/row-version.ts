@@ -1,5 +1,6 @@
 /** One row during an execution. It refers to its values in a view or in a request, so reading or updating it copies none. */
 
+import { pooledArray } from '../../../base/pooled-array.ts'
 import type { Column } from '../columns/column.ts'
 import { gatherColumn } from '../columns/gather-rows.ts'
 import type { Field } from '../columns/schema.ts'
@@ -104,13 +105,12 @@ export function blockOfVersions(
   fields: readonly number[],
   cellRowsMax: number = CELL_ROWS_MAX,
 ): RowBlock {
-  const isWhole = rows.length === rows[0]?.block.count && rows.every((row, at) => row.at === at)
+  const isWhole = rows.length === rows[0]?.block.count && rows.every(isInItsPlace)
   if (!isWhole && rows.length <= cellRowsMax) return blockOfCells(table, rows, fields)
-  const positions = isWhole ? null : new Uint32Array(rows.map(({ at }) => at))
+  const positions = isWhole ? null : pooledArray(Uint32Array, rows.length)
+  for (let at = 0; positions !== null && at < rows.length; at++) positions[at] = (rows[at] as RowVersion).at
   // Consecutive rows of a bulk write share their block and their changes, so one of them can stand for all.
-  const distinct = rows.filter(
-    (row, at) => at === 0 || row.block !== rows[at - 1]?.block || row.changes !== rows[at - 1]?.changes,
-  )
+  const distinct = rows.filter(differsFromPrevious)
   const values: Values[] = []
   for (let at = 0; at < fields.length; at++) {
     const id = fields[at] as number
@@ -120,6 +120,18 @@ export function blockOfVersions(
     else values[slot] = positions === null ? column : gatherColumn(column, positions)
   }
   return { count: rows.length, values }
+}
+
+function isInItsPlace(row: RowVersion, at: number): boolean {
+  return row.at === at
+}
+
+function differsFromPrevious(
+  { block, changes }: RowVersion,
+  at: number,
+  rows: readonly RowVersion[],
+): boolean {
+  return at === 0 || block !== rows[at - 1]?.block || changes !== rows[at - 1]?.changes
 }
 
 function sharedColumnOf(rows: readonly RowVersion[], slot: number): Column | null {

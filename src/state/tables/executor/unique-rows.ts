@@ -79,10 +79,17 @@ export function* conflictingRows(
   for (let at = -1; at < table.unique.length; at++) {
     const rule = at < 0 ? keyRuleOf(table) : (table.unique[at] as UniqueRule)
     const rivals = yield* rivalsOf(draft, rows, rule)
-    if (rivals.length + rows.length > 1)
+    // The rows of most inserts have ascending keys, and so cannot conflict with each other.
+    if (rivals.length > 0 || (rows.length > 1 && (at >= 0 || !hasAscendingKeys(table, rows))))
       checks.push({ rule, taken: new Set(rivals.map((row) => tupleOf(table, row, rule))) })
   }
   return checks.length === 0 ? [] : rows.filter((row) => !takeValues(table, row, checks, onConflict))
+}
+
+function hasAscendingKeys(table: TableLayout, rows: readonly RowVersion[]): boolean {
+  for (let at = 1; at < rows.length; at++)
+    if ((rows[at - 1] as RowVersion).keyIn(table) >= (rows[at] as RowVersion).keyIn(table)) return false
+  return true
 }
 
 /** The values that rows have taken under one rule. */
@@ -114,9 +121,9 @@ export function rivalsOf(draft: Draft, rows: readonly RowVersion[], rule: Unique
 function ownCandidates({ table, own }: Draft, rows: readonly RowVersion[], rule: UniqueRule): RowVersion[] {
   if (!isKeyRule(table, rule)) return own.candidates([watchOf(table, rows, rule)])
   const { latest } = own
-  return keysOfRows(table, rows)
-    .filter((key) => latest.has(key))
-    .map((key) => latest.get(key) as RowVersion)
+  const found: RowVersion[] = []
+  for (const key of keysOfRows(table, rows)) if (latest.has(key)) found.push(latest.get(key) as RowVersion)
+  return found
 }
 
 function isKeyRule({ key }: TableLayout, { fields, folded, where }: UniqueRule): boolean {
@@ -125,7 +132,7 @@ function isKeyRule({ key }: TableLayout, { fields, folded, where }: UniqueRule):
 
 function keysOfRows(table: TableLayout, rows: readonly RowVersion[]): Key[] {
   const keys = rows.map((row) => row.keyIn(table))
-  return keys.length === 1 ? keys : [...new Set(keys)]
+  return hasAscendingKeys(table, rows) ? keys : [...new Set(keys)]
 }
 
 /** The draft's own rows that equal `row` under `rule`. It watches the values too, so that a partial preview receives all such rows. */
