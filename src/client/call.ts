@@ -45,10 +45,8 @@ export type Request<Host, Result> = {
   readonly bytes?: number | undefined
   /** Absent: calls go to the hosts in turn. */
   readonly route?: Route | undefined
-  /** Ends the call and its retries. */
+  /** Ends the call with its reason: a read at once, and a write before an attempt, unless an earlier one may have been executed. */
   readonly signal?: CancelSignal | undefined
-  /** Ends the call with its reason before an attempt, unless an earlier attempt may have been executed. */
-  readonly dropSignal?: AbortSignal | undefined
   /** Called for each attempt of a read that is still in progress when the call ends. */
   cancel?(host: Host): void
   /** The part of the deadline that passed before the call started. */
@@ -110,8 +108,9 @@ export class Call<Host extends Endpoint, Result> {
     this.#endMs = nowMs + leftMs
     this.#deadline = context.timers.setTimer(leftMs, () => this.#onDeadline(), nowMs)
     context.calls.set(this)
+    const signal = request.kind === 'read' ? request.signal : undefined
     this.#stopListening =
-      request.signal && onAbort(request.signal, () => this.abort('closed', 'the caller aborted it'))
+      signal && onAbort(signal, () => this.#finish({ status: 'rejected', reason: signal.reason }))
     try {
       if (leftMs === 0 && request.waitedMs !== undefined) this.#expire()
       else if (request.after === undefined) this.#startRound(nowMs)
@@ -165,9 +164,9 @@ export class Call<Host extends Endpoint, Result> {
     if (host === undefined) return
     this.#untried = without(this.#untried, host)
     const { policy, pool } = this.#context
-    const { operation, kind, dropSignal } = this.#request
-    if (dropSignal?.aborted === true && !this.#isInDoubt) {
-      this.#finish({ status: 'rejected', reason: dropSignal.reason })
+    const { operation, kind, signal } = this.#request
+    if (signal?.aborted === true && !this.#isInDoubt) {
+      this.#finish({ status: 'rejected', reason: signal.reason })
       return
     }
     this.#attempts += 1

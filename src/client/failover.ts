@@ -32,10 +32,9 @@ export class Failover<Host extends Endpoint> {
 
   run<Result>(request: Request<Host, Result>): Promise<Result> {
     const { pendingMax } = this.#context.policy
-    const { operation, signal } = request
+    const { operation } = request
     if (this.#isClosed)
       return Promise.reject(new FailoverError('closed', `${operation} failed: the client is closed`))
-    if (signal?.aborted === true) return Promise.reject(signal.reason as Error)
     if (this.#calls.size >= pendingMax)
       return Promise.reject(
         new FailoverError('overloaded', `${operation} failed: ${pendingMax} calls are pending`),

@@ -3,7 +3,8 @@
  * write that was sent may still be applied. So an abort rejects a read at once, and drops a write only if it has not been
  * sent. A write that rejects with the signal's reason was therefore not applied.
  *
- * The signal travels through the layers of a handle as an extra last argument, which the transport removes.
+ * The signal travels through the layers of a handle as an extra last argument, which the transport removes. The transport
+ * tells a write from a read by its operation.
  */
 import { invalidArgument, isPlainObject } from '../api/arguments.ts'
 import type { CallOperation } from '../api/operations/table.ts'
@@ -11,28 +12,23 @@ import { Cancellation, type CancelSignal, onAbort } from '../base/cancellation.t
 import type { Transport } from './transport.ts'
 import { whenSettled } from './when-settled.ts'
 
-/** The signal of a write. The wrapper tells a transport that it may drop the call only before sending it. */
-export class DropSignal {
-  readonly signal: AbortSignal
+type Caller = Pick<Transport, 'call'>
 
-  constructor(signal: AbortSignal) {
-    this.signal = signal
-  }
+/** Returns a transport that appends `signal` to each call. */
+export function withSignal<Call>(
+  transport: { readonly call: Call },
+  signal?: AbortSignal,
+): { readonly call: Call } {
+  if (signal === undefined) return transport
+  const node = transport as { call(...request: unknown[]): unknown }
+  return { call: ((...request: unknown[]) => node.call(...request, signal)) as Call }
 }
 
 /** Returns a transport that drops its unsent writes when the signal in `options` aborts. */
-export function droppable(transport: Pick<Transport, 'call'>, options: unknown): Pick<Transport, 'call'> {
-  const given = signalOf(options)
-  if (given === undefined) return transport
-  given.throwIfAborted()
-  const call = (...request: unknown[]): Promise<unknown> =>
-    sendWith(transport, request, new DropSignal(given))
-  return { call: call as CallOperation }
-}
-
-/** For transports: removes the signal that `droppable` has appended. */
-export function takeDropSignal(args: unknown[]): AbortSignal | undefined {
-  return args.at(-1) instanceof DropSignal ? (args.pop() as DropSignal).signal : undefined
+export function droppable(transport: Caller, options: unknown): Caller {
+  const signal = signalOf(options)
+  signal?.throwIfAborted()
+  return withSignal(transport, signal)
 }
 
 /** Returns the signal in a read's options. As in `fetch`, null means none. It ignores options that are not an object, such as the index that `names.map(keys.get)` passes. */
@@ -51,21 +47,13 @@ export function withoutSignal<Options>(options: Options): Options {
 }
 
 /** Returns a transport whose calls end when the signal in `options` aborts. */
-export function abortable(transport: Pick<Transport, 'call'>, options: unknown): Pick<Transport, 'call'> {
-  const given = signalOf(options)
-  if (given === undefined) return transport
+export function abortable(transport: Caller, options: unknown): Caller {
+  const signal = signalOf(options)
+  if (signal === undefined) return transport
+  const node = transport as { call(...request: unknown[]): Promise<unknown> }
   const call = (...request: unknown[]): Promise<unknown> =>
-    unlessAborted(given, () => sendWith(transport, request, given))
+    unlessAborted(signal, () => node.call(...request, signal))
   return { call: call as CallOperation }
-}
-
-function sendWith(
-  transport: Pick<Transport, 'call'>,
-  request: unknown[],
-  signal: AbortSignal | DropSignal,
-): Promise<unknown> {
-  request.push(signal)
-  return Reflect.apply(transport.call, transport, request) as Promise<unknown>
 }
 
 /** Settles as `work` does, or rejects as soon as `signal` aborts. */
@@ -110,7 +98,7 @@ export function unlessAllAborted<Result>(
   return whenSettled(work(all), () => stopListening?.())
 }
 
-/** Removes the application's signal, which `abortable` has appended to the arguments of a call. */
+/** Removes the application's signal, which has been appended to the arguments of a call. */
 export function takeSignal(args: unknown[]): AbortSignal | undefined {
   return args.at(-1) instanceof AbortSignal ? (args.pop() as AbortSignal) : undefined
 }

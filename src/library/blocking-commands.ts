@@ -8,7 +8,7 @@ import { HoldfastError } from '../api/holdfast-error.ts'
 import type { ByteString } from '../base/bytes.ts'
 import { blockingTimeoutMs, isEmptyReply } from '../redis/blocking-request.ts'
 import { isError, type Reply } from '../state/keys/reply.ts'
-import { droppable } from './abortable.ts'
+import { withSignal } from './abortable.ts'
 import type { Transport } from './transport.ts'
 
 const BLOCKING = /^(b[lr]pop|brpoplpush|blmove|b[lz]mpop|bzpop(min|max)|xread(group)?|holdfast\.qwait)$/i
@@ -19,7 +19,7 @@ export function runCommand(transport: Transport, args: ByteString[], signal?: Ab
   signal?.throwIfAborted()
   const timeoutMs = BLOCKING.test(args[0] as ByteString) ? blockingTimeoutMs(args) : null
   return timeoutMs === null
-    ? droppable(transport, signal && { signal }).call('command', args)
+    ? withSignal(transport, signal).call('command', args)
     : block(transport, args, timeoutMs, signal)
 }
 

@@ -16,7 +16,7 @@ import type { ByteString } from '../base/bytes.ts'
 import type { ClientEnv } from '../client/client-env.ts'
 import type { Reply } from '../state/keys/reply.ts'
 import type { ProcedureCall } from '../state/tables/executor/procedure-calls.ts'
-import { DropSignal, takeDropSignal } from './abortable.ts'
+import { takeSignal } from './abortable.ts'
 import { CallGate } from './call-gate.ts'
 import { OrderedCalls } from './commits/ordered-calls.ts'
 import { ProcedureFrames } from './commits/procedure-frames.ts'
@@ -123,7 +123,7 @@ export class CallRouter implements BatchingTransport, HandleTransport {
     if (BATCHED_OPERATIONS.includes(operation)) return this.reads.add(call)
     // A transaction sends its earlier reads itself.
     if (operation === 'transact') return this.#write(call)
-    if (operation === 'procedure') return this.#procedures.add(call[1] as ProcedureCall, takeDropSignal(call))
+    if (operation === 'procedure') return this.#procedures.add(call[1] as ProcedureCall, takeSignal(call))
     if (operation === 'command') return this.#sendInOrder(call)
     if (CHANGES_NO_TABLE.has(operation)) return this.#send(call)
     this.reads.sendReadsBefore(call)
@@ -139,7 +139,7 @@ export class CallRouter implements BatchingTransport, HandleTransport {
   }
 
   #write(call: HandleCall): Promise<unknown> {
-    const signal = call.at(-1) instanceof DropSignal ? (call.pop() as DropSignal) : undefined
+    const signal = takeSignal(call)
     const member = call as unknown as Member
     if (member[0] === 'commit') {
       this.#unordered.flush()

@@ -16,7 +16,6 @@ import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
 import { Queue } from '../../base/containers/queue.ts'
 import type { Timer } from '../../env/clock.ts'
 import { hasCrossRouteDependency } from '../../state/keys/outbox/command-dependencies.ts'
-import type { DropSignal } from '../abortable.ts'
 import type { NodeTransport } from '../transport.ts'
 import { type Footprint, footprintOfCall, footprintOfCommit } from './footprint.ts'
 import {
@@ -95,7 +94,7 @@ export class OrderedCalls {
   }
 
   /** A commit with a signal goes alone, because an abort could not remove it from a frame. */
-  commit(member: Commit, signal: DropSignal | undefined): Promise<unknown> {
+  commit(member: Commit, signal: AbortSignal | undefined): Promise<unknown> {
     const changes = member[3]
     const canJoin =
       signal === undefined && changes.length <= MEMBER_STATEMENTS_MAX && !this.#sender.backoff.skips()

@@ -9,7 +9,7 @@ import { MEMBER_BYTES_MAX } from '../../api/encoded-members.ts'
 import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
 import type { Timer } from '../../env/clock.ts'
 import type { ProcedureCall } from '../../state/tables/executor/procedure-calls.ts'
-import { DropSignal } from '../abortable.ts'
+import { withSignal } from '../abortable.ts'
 import { afterTick } from '../after-tick.ts'
 import type { NodeTransport } from '../transport.ts'
 import { FRAME_BYTES_MAX, isFinal, type Waiting } from './frame-sender.ts'
@@ -86,21 +86,17 @@ export class ProcedureFrames {
     const part = given.filter(({ signal, reject }) => signal?.aborted !== true || void reject(signal.reason))
     if (part.length === 0) return null
     const signals = part.flatMap(({ signal }) => signal ?? [])
-    const drop = signals.length === 0 ? null : new DropSignal(AbortSignal.any(signals))
+    const drop = signals.length === 0 ? undefined : AbortSignal.any(signals)
     let unanswered = part
     try {
       const calls = part.map(({ call }) => call)
-      const { answers, routes } = await this.#transport.call(
-        'procedureCalls',
-        calls,
-        ...((drop ? [drop] : []) as []),
-      )
+      const { answers, routes } = await withSignal(this.#transport, drop).call('procedureCalls', calls)
       if (routes !== undefined) this.#routes.learn({ routes, shardKeys: [] })
       for (const [at, answer] of answers.entries()) part[at]?.resolve(answer)
       unanswered = part.slice(answers.length)
     } catch (error) {
       // An abort drops the whole unsent frame, so its other calls form a new one.
-      if (drop?.signal.aborted === true && error === drop.signal.reason) return this.#send(part)
+      if (drop?.aborted === true && error === drop.reason) return this.#send(part)
       if (part.length === 1 || isFinal(error)) return part.map(({ reject }) => reject(error))
     }
     if (unanswered.length === 0) return null

@@ -48,7 +48,6 @@ export class RemoteCall implements Request<RemoteHost, Outcome> {
   readonly operation: string
   readonly route: Route | undefined
   readonly signal: CancelSignal | undefined
-  readonly dropSignal: AbortSignal | undefined
   kind: Kind = 'read'
   bytes: number | undefined
   waitedMs: number | undefined
@@ -62,19 +61,12 @@ export class RemoteCall implements Request<RemoteHost, Outcome> {
   #session: string | null = null
   #attempts = 0
 
-  constructor(
-    scope: CallScope,
-    message: EncodedCall,
-    route?: Route,
-    signal?: CancelSignal,
-    dropSignal?: AbortSignal,
-  ) {
+  constructor(scope: CallScope, message: EncodedCall, route?: Route, signal?: CancelSignal) {
     this.#scope = scope
     this.#message = message
     this.operation = message.operation
     this.route = route
     this.signal = signal
-    this.dropSignal = dropSignal
   }
 
   /** Sends the call. `waitedMs` is the part of its deadline that has passed. */
@@ -109,8 +101,7 @@ export class RemoteCall implements Request<RemoteHost, Outcome> {
   send(host: RemoteHost, _remainingMs: number, lostAttempts: number): Promise<Outcome> {
     this.#attempts += 1
     const id = this.#session === null ? this.#id : attemptId(this.#session, lostAttempts + 1)
-    // The failover cancels the attempts of a read itself.
-    const sent = host.call(this.#message, id, this.kind === 'read' ? undefined : this.signal, this.dropSignal)
+    const sent = host.call(this.#message, id, this.signal)
     if (this.kind !== 'once') return sent
     return sent.then((outcome) => (isSessionExpired(outcome) ? this.#redate(host, outcome) : outcome))
   }
@@ -146,7 +137,7 @@ export class RemoteCall implements Request<RemoteHost, Outcome> {
   }
 
   #explain(error: unknown): unknown {
-    if (this.dropSignal?.aborted === true && error === this.dropSignal.reason) return error
+    if (this.signal?.aborted === true && error === this.signal.reason) return error
     const last = (error as Error).cause as Outcome | undefined
     // Prefer the node's last error, which is more informative than a deadline error.
     const isExplained =

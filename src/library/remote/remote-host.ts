@@ -128,17 +128,13 @@ export class RemoteHost implements Endpoint {
     connection.onWrite = () => this.#watch.wake()
   }
 
-  /** `signal` asks the node to end the call early. `dropSignal` ends only a call that waits for the connection. */
-  call(
-    call: EncodedCall,
-    requestId: RequestId | null,
-    signal?: CancelSignal,
-    dropSignal?: AbortSignal,
-  ): Promise<Outcome> {
-    if (this.#shared !== null) return this.#send(this.#shared, call, requestId, signal)
+  /** `signal` drops a call that waits for the connection. For a `wait`, it also asks the node to end the call. */
+  call(call: EncodedCall, requestId: RequestId | null, signal?: CancelSignal): Promise<Outcome> {
+    const cancelSignal = call.operation === 'wait' ? signal : undefined
+    if (this.#shared !== null) return this.#send(this.#shared, call, requestId, cancelSignal)
     return this.#connect().then((connection) => {
-      const isDropped = dropSignal?.aborted === true || this.#cancelled.has(call)
-      return isDropped ? this.#notSent() : this.#send(connection, call, requestId, signal)
+      const isDropped = signal?.aborted === true || this.#cancelled.has(call)
+      return isDropped ? this.#notSent() : this.#send(connection, call, requestId, cancelSignal)
     })
   }
 

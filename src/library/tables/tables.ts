@@ -7,7 +7,7 @@ import { type FlatHits, toHits } from '../../api/flat-hits.ts'
 import type { GroupOptions } from '../../api/operations/reads/grouped-counts.ts'
 import type { Page } from '../../api/operations/reads/row-pages.ts'
 import { type ResultRows, unpackRows } from '../../api/packed-rows.ts'
-import { abortable, droppable, signalOf } from '../abortable.ts'
+import { abortable, signalOf, withSignal } from '../abortable.ts'
 import type { HandleOptions } from '../field-rules.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { createRebuild } from '../migrations/rebuild.ts'
@@ -124,7 +124,7 @@ export function createTable(
           name,
           ...(statement[3] as [never]),
         )
-      : droppable(transport, signal && { signal }).call('change', statement)
+      : withSignal(transport, signal).call('change', statement)
   const thread = constraints?.guardReads(transport) ?? transport
   return {
     ...(bindCalls(calls, run, promiseOf) as Collection),

@@ -16,7 +16,6 @@ import { type RelatedResult, returnedParts } from '../../api/related-arguments.t
 import type { ByteString } from '../../base/bytes.ts'
 import { toWideJson } from '../../base/json/wide-json.ts'
 import { isError, type Reply } from '../../state/keys/reply.ts'
-import { DropSignal } from '../abortable.ts'
 import { copyOf } from '../copy-values.ts'
 import type { Origin } from '../transport.ts'
 import { keysReadBy } from './key-commands.ts'
@@ -98,7 +97,7 @@ export class OutsideReads {
 
   async #readTable({ send }: Reader, operation: keyof Operations, given: unknown[]): Promise<unknown> {
     // The caller may reuse its arguments while the call runs.
-    const args = copyOf(given.filter((one) => !isSignal(one))) as unknown[]
+    const args = copyOf(given.filter((one) => !(one instanceof AbortSignal))) as unknown[]
     const result = await send(operation, ...given)
     if (operation === 'openRead') {
       const [token, first = null] = (result as OpenedRead | null) ?? []
@@ -228,8 +227,4 @@ function showsValue(name: string, keys: readonly ByteString[], reply: Reply): bo
   if (keys.length > 1 || !/^(get|exists|hgetall)$/i.test(name) || isError(reply)) return false
   if (typeof reply !== 'object' || reply === null) return reply !== null && reply !== 0
   return ('entries' in reply && Array.isArray(reply.entries) ? reply.entries : (reply as Reply[])).length > 0
-}
-
-function isSignal(argument: unknown): boolean {
-  return argument instanceof AbortSignal || argument instanceof DropSignal
 }
