@@ -9,16 +9,14 @@
 import assert from 'node:assert/strict'
 import type { BatchedRead } from '../api/operations/reads/read-batches.ts'
 import { Queue } from '../base/containers/queue.ts'
+import type { Waiting } from './batcher.ts'
 
-export type PendingRead = {
+export type PendingRead = Waiting & {
   readonly read: BatchedRead
-  readonly signal: AbortSignal | undefined
   /** The position among the handle's batched reads. */
   readonly number: number
   /** The read has been answered or sent alone, so the handle will not send it again. */
   isFinal: boolean
-  readonly resolve: (result: unknown) => void
-  readonly reject: (error: unknown) => void
 }
 
 export class DeclinableReads {

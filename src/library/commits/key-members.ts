@@ -3,14 +3,15 @@
  * calls therefore join the frame, as commits of their own commands (docs/internals/design/call-order.md#commits).
  */
 
+import type { CommitResult } from '../../api/operations/commit-operations.ts'
 import type { ByteString } from '../../base/bytes.ts'
 import { isCheapRead } from '../../redis/cheap-reads.ts'
 import type { Reply } from '../../state/keys/reply.ts'
 
 export type KeyMember = {
   readonly commands: readonly (readonly ByteString[])[]
-  /** Turns the replies of the commands into the result of the call. */
-  readonly resultOf: (replies: readonly Reply[]) => unknown
+  /** Turns the result of the commit into that of the call. */
+  readonly resultOf: (result: CommitResult) => unknown
 }
 
 /** Each of these writes has a short reply, and behaves alike inside a commit. */
@@ -41,13 +42,21 @@ export class KeyMembers {
     return { commands: [words], resultOf: this.#onlyReply }
   }
 
-  readonly #onlyReply = ([reply]: readonly Reply[]): unknown => {
+  readonly #onlyReply = (result: CommitResult): unknown => {
+    if (result.kind !== 'committed') return failureOf(result)
+    const [reply] = result.replies
     if (typeof reply === 'string' && reply.length > REPLY_BYTES_MAX) this.#readsToSkip = SKIPPED_READS
     return reply
   }
 }
 
 /** A watched key keeps a revision while it is absent, but the revision of an absent key is null. */
-function revisionOf([exists, revisions]: readonly Reply[]): Reply {
+function revisionOf(result: CommitResult): unknown {
+  if (result.kind !== 'committed') return failureOf(result)
+  const [exists, revisions] = result.replies
   return exists === 0 ? null : ((revisions as readonly Reply[])[0] ?? null)
+}
+
+function failureOf(result: CommitResult): unknown {
+  return result.kind === 'commandFailed' ? result.error : result
 }

@@ -10,22 +10,16 @@
 
 import assert from 'node:assert/strict'
 import { encodeMember, MEMBER_BYTES_MAX, type SentMember } from '../../api/encoded-members.ts'
-import type { CommitResult, Member } from '../../api/operations/commit-operations.ts'
+import type { Member } from '../../api/operations/commit-operations.ts'
 import { sizeOf } from '../../api/operations/value-size.ts'
 import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
 import { Queue } from '../../base/containers/queue.ts'
 import type { Timer } from '../../env/clock.ts'
 import { hasCrossRouteDependency } from '../../state/keys/outbox/command-dependencies.ts'
+import type { Waiting } from '../batcher.ts'
 import type { NodeTransport } from '../transport.ts'
 import { type Footprint, footprintOfCall, footprintOfCommit } from './footprint.ts'
-import {
-  FRAME_BYTES_MAX,
-  FrameSender,
-  MEMBER_STATEMENTS_MAX,
-  sendAlone,
-  settle,
-  type Waiting,
-} from './frame-sender.ts'
+import { FRAME_BYTES_MAX, FrameSender, MEMBER_STATEMENTS_MAX, sendAlone } from './frame-sender.ts'
 import { type KeyMember, KeyMembers } from './key-members.ts'
 import { SlowFrames } from './slow-frames.ts'
 
@@ -255,23 +249,12 @@ export class OrderedCalls {
 
   /** Sends one frame to each Raft group. The members that a node returns go back to the front of the queue. */
   async #sendFrames(all: readonly Held[]): Promise<void> {
-    const returned = new Set<Held>()
-    const send = async (part: readonly Held[]): Promise<void> => {
-      const members = part.map(({ member }) => member as SentMember)
-      const placement = this.#sender.routes.placementOf(namesIn(part.map(commitOf)))
-      try {
-        const answers = await this.#sender.send(members, placement)
-        for (const [at, held] of part.entries()) {
-          const resolve = (result: unknown): void =>
-            held.resolve(held.resultOf ? resultOfKeyCall(result as CommitResult, held.resultOf) : result)
-          if (!settle({ resolve, reject: held.reject }, answers[at])) returned.add(held)
-        }
-      } catch (error) {
-        this.#separateHeld()
-        for (const { reject } of part) reject(error)
-      }
-    }
-    await Promise.all(this.#divide(all).map(send))
+    const sender = this.#sender
+    const parts = await Promise.all(
+      this.#divide(all).map((part) => sender.send(part, sender.routes.placementOf(namesIn(part)))),
+    )
+    if (parts.includes(null)) this.#separateHeld()
+    const returned = new Set(parts.flatMap((part) => part ?? []))
     for (const held of returned) held.member = null
     const queue = this.#frame === all ? this.#held : this.#slow
     queue.prepend(all.filter((held) => returned.has(held)))
@@ -284,7 +267,7 @@ export class OrderedCalls {
    */
   #divide(all: readonly Held[]): readonly (readonly Held[])[] {
     const { routes } = this.#sender
-    if (routes.placementOf(namesIn(all.map(commitOf))) === undefined) return [all]
+    if (routes.placementOf(namesIn(all)) === undefined) return [all]
     const parts = [...Map.groupBy(all, (held) => routes.routeOfChanges(commitOf(held)[3])).values()]
     const commands = parts.flatMap((part, route) =>
       part.flatMap((held) => commitOf(held)[2].map((args) => ({ args, route }))),
@@ -308,16 +291,8 @@ function commitOf({ request, isCommit, member }: Held): Commit {
   return (isCommit ? request : member) as Commit
 }
 
-function namesIn(members: readonly Commit[]): string[] {
-  return members.flatMap(([, , , changes]) => changes.map(([, name]) => name))
-}
-
-function resultOfKeyCall(result: CommitResult, resultOf: KeyMember['resultOf']): unknown {
-  return result.kind === 'committed'
-    ? resultOf(result.replies)
-    : result.kind === 'commandFailed'
-      ? result.error
-      : result
+function namesIn(members: readonly Held[]): string[] {
+  return members.flatMap((held) => commitOf(held)[3].map(([, name]) => name))
 }
 
 function isOutage(error: unknown): boolean {

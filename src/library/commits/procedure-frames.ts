@@ -11,8 +11,9 @@ import type { Timer } from '../../env/clock.ts'
 import type { ProcedureCall } from '../../state/tables/executor/procedure-calls.ts'
 import { withSignal } from '../abortable.ts'
 import { afterTick } from '../after-tick.ts'
+import type { Waiting } from '../batcher.ts'
 import type { NodeTransport } from '../transport.ts'
-import { FRAME_BYTES_MAX, isFinal, type Waiting } from './frame-sender.ts'
+import { FRAME_BYTES_MAX, isFinal } from './frame-sender.ts'
 import { GroupRoutes } from './group-routes.ts'
 
 /** The longest wait for the reply to an earlier frame. */
