@@ -39,7 +39,11 @@ export const LIBRARY_MUTANTS: readonly Mutant[] = [
   bug(
     'blocking-pop-expires',
     'a blocking command without a timeout outlasts the deadline',
-    edit('src/library/blocking-commands.ts', 'transport.attempt === undefined', 'true'),
+    edit(
+      'src/library/blocking-commands.ts',
+      'await transport.attempt(args, keepsWaiting)',
+      "transport.call('command', args)",
+    ),
   ),
   bug(
     'revision-newer-than-value',

@@ -59,7 +59,6 @@ async function attempt(
   keepsWaiting: () => boolean,
   signal: AbortSignal | undefined,
 ): Promise<Reply> {
-  if (transport.attempt === undefined) return transport.call('command', args)
   while (true) {
     try {
       return await transport.attempt(args, keepsWaiting)

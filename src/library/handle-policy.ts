@@ -1,9 +1,11 @@
 /** What belongs to one `Database` and is not stored: `maxWaitMs`, the receiver of its warnings and the rules of its tables. */
 import type { ConnectOptions, LogEntry } from '../api/api.ts'
 import { invalidArgument } from '../api/arguments.ts'
+import type { CallGate } from './call-gate.ts'
+import type { ReadBatches } from './read-batches.ts'
 import { NamedRules } from './tables/named-rules.ts'
 import { outside } from './transactions/callback-context.ts'
-import type { Transport } from './transport.ts'
+import type { Origin, Transport } from './transport.ts'
 
 /** A message can contain names from a request, so a handle logs only this many different warnings. */
 const WARNINGS_MAX = 1_000
@@ -18,7 +20,12 @@ export type HandlePolicy = {
 }
 
 /** The transport that the parts of one `Database` share. */
-export type HandleTransport = Transport & { readonly policy: HandlePolicy }
+export type HandleTransport = Transport & {
+  readonly origin: Origin
+  readonly policy: HandlePolicy
+  readonly reads: ReadBatches
+  readonly gate: CallGate | null
+}
 
 export function createPolicy({
   maxWaitMs,

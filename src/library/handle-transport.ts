@@ -33,16 +33,18 @@ import {
   CLOSED,
   type HandleCall,
   isUnordered,
+  KEY_CALLS,
   type NodeTransport,
   type Origin,
   type Transport,
 } from './transport.ts'
 
 /** The frequent calls outside batches that need not follow the handle's earlier reads and writes. */
-const CHANGES_NO_TABLE: ReadonlySet<string> = new Set([
-  ...'scan countBy searchMany hybridSearch searchRelated explain readAt previewAfter'.split(' '),
-  ...'closeRead health reportShed unorderedCommand'.split(' '),
-])
+const CHANGES_NO_TABLE: ReadonlySet<string> = new Set(
+  'scan countBy searchMany hybridSearch searchRelated explain readAt previewAfter closeRead health reportShed'.split(
+    ' ',
+  ),
+)
 
 /** The methods of `Transport` are own properties, so that a caller can copy the router and replace one of them. */
 export class CallRouter implements BatchingTransport, HandleTransport {
@@ -69,7 +71,7 @@ export class CallRouter implements BatchingTransport, HandleTransport {
       maxWaitMs === undefined ? null : new CallGate((call) => this.#route(call), node.env.clock, maxWaitMs)
     this.#node = node
     this.#reader = { origin: this.origin, send: (...call) => this.#admit(call) }
-    this.#adds = new AddBatches((words) => this.#passGate(['command', words]) as Promise<Reply>)
+    this.#adds = new AddBatches((words) => this.#admit(['command', words]) as Promise<Reply>)
     this.#ordered = new OrderedCalls(node)
     this.#unordered = new UnorderedMembers(node)
     this.#procedures = new ProcedureFrames(node)
@@ -110,10 +112,6 @@ export class CallRouter implements BatchingTransport, HandleTransport {
   /** Passes a call on, behind the jobs that were added before it. */
   #admit(call: HandleCall): Promise<unknown> {
     this.#adds.flush()
-    return this.#passGate(call)
-  }
-
-  #passGate(call: HandleCall): Promise<unknown> {
     return this.gate === null ? this.#route(call) : this.gate.run(call)
   }
 
@@ -124,13 +122,12 @@ export class CallRouter implements BatchingTransport, HandleTransport {
     // A transaction sends its earlier reads itself.
     if (operation === 'transact') return this.#write(call)
     if (operation === 'procedure') return this.#procedures.add(call[1] as ProcedureCall, takeSignal(call))
-    if (operation === 'command') return this.#sendInOrder(call)
-    if (CHANGES_NO_TABLE.has(operation)) return this.#send(call)
+    // The arguments of a key call cannot change while it waits, because they are strings.
+    if (KEY_CALLS.has(operation) && !isUnordered(operation, call.slice(1)))
+      return this.#ordered.run(() => this.#send(call), call)
+    if (KEY_CALLS.has(operation) || CHANGES_NO_TABLE.has(operation)) return this.#send(call)
     this.reads.sendReadsBefore(call)
     if (operation === 'change' || operation === 'commit') return this.#write(call)
-    if (operation === 'revision' && isUnordered(operation, call.slice(1))) return this.#send(call)
-    if (operation === 'revision' || operation === 'transaction' || operation === 'wait')
-      return this.#sendInOrder(call)
     // A schema change must not overtake the writes that were called before it.
     this.#ordered.flush()
     this.#unordered.flush()
@@ -147,11 +144,6 @@ export class CallRouter implements BatchingTransport, HandleTransport {
     }
     if (member[0] === 'change') this.#ordered.flush()
     return this.#unordered.add(member, signal)
-  }
-
-  /** The arguments of a key call cannot change while it waits, because they are strings. */
-  #sendInOrder(call: HandleCall): Promise<unknown> {
-    return this.#ordered.run(() => this.#send(call), call)
   }
 
   #attemptInOrder(words: ByteString[], keepsWaiting: () => boolean): Promise<Reply> {

@@ -6,25 +6,19 @@ import type { Retry } from '../operations/table.ts'
 export const CALL_BYTES_MAX = 160 * 1024 * 1024
 
 /**
- * The result of the operation `hello`. The node sends its operation and command tables, so that the client need not load the
+ * The result of the operation `hello`. The node sends the retry rules of its operations and commands, so that the client need not load the
  * modules that define them.
  */
 export type Hello = {
   /** The node's wall clock. A node refuses request IDs whose time is far from its own. */
   readonly timeMs: number
-  /**
-   * `isOrdered` means that the operation executes only Redis commands, so the client sends it in order with its other key
-   * calls.
-   */
-  readonly operations: Readonly<Record<string, { readonly retry: Retry; readonly isOrdered: boolean }>>
+  readonly operations: Readonly<Record<string, Retry>>
   /**
    * The commands that a client may send as plain Redis commands instead of through HOLDFAST.CALL, by name or
    * `container|subcommand`.
    */
-  readonly commands: Readonly<Record<string, NativeCommand>>
+  readonly commands: Readonly<Record<string, Exclude<Retry, 'idempotent'>>>
 }
-
-export type NativeCommand = { readonly retry: 'read' | 'once' | 'unsafe' }
 
 /** The result of the message `placement`: the shard key of a table, and the group of each of its shards. */
 export type TablePlacement = { readonly shardKey: string | null; readonly groups: readonly (number | null)[] }

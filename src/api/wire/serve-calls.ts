@@ -31,7 +31,6 @@ import {
   CALL_BYTES_MAX,
   type FailureVerdict,
   type Hello,
-  type NativeCommand,
   type Outcome,
   type TablePlacement,
 } from './protocol.ts'
@@ -162,19 +161,7 @@ let tables: Pick<Hello, 'operations' | 'commands'> | undefined
 
 function hello(timeMs: number): Hello {
   tables ??= {
-    operations: Object.fromEntries(
-      Object.entries(OPERATIONS).map(([name, { retry, privilege }]) => [
-        name,
-        {
-          retry,
-          isOrdered:
-            name !== 'unorderedCommand' &&
-            privilege !== 'admin' &&
-            privilege.commands === true &&
-            privilege.methods === undefined,
-        },
-      ]),
-    ),
+    operations: Object.fromEntries(Object.entries(OPERATIONS).map(([name, { retry }]) => [name, retry])),
     commands: Object.fromEntries(
       REDIS_COMMANDS.entries
         .flatMap((entry) => [
@@ -184,12 +171,8 @@ function hello(timeMs: number): Hello {
         .filter(
           ({ run, mayBlock, subcommandsByName }) => run === null && !mayBlock && subcommandsByName === null,
         )
-        .map((entry) => [entry.info.name, describe(entry)]),
+        .map((entry) => [entry.info.name, entry.isRead ? 'read' : isDeduplicated(entry) ? 'once' : 'unsafe']),
     ),
   }
   return { ...tables, timeMs }
-}
-
-function describe(entry: TableEntry): NativeCommand {
-  return { retry: entry.isRead ? 'read' : isDeduplicated(entry) ? 'once' : 'unsafe' }
 }

@@ -26,8 +26,9 @@ export class AddBatches {
 
   /** Sends the open batch. Call it before any other call of the handle. */
   readonly flush = (): void => {
-    this.#open?.resolve(this.#send(this.#open.args))
+    const open = this.#open
     this.#open = null
+    open?.resolve(this.#send(open.args))
   }
 
   async add([name = '', key = '', ...job]: readonly ByteString[]): Promise<Reply> {
