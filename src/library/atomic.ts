@@ -113,27 +113,21 @@ export class AtomicBuilder implements AtomicOperation {
   }
 
   updateRows(table: Named, ids: unknown, changes: unknown, options?: LimitOptions): this {
-    return this.#add(this.#changesTo(table).update(ids, changes, limitOf('updateRows()', options)))
+    return this.#add(this.#changesTo(table).update('update', ids, changes, limitOf('updateRows()', options)))
   }
 
   updateManyRows(table: Named, rows: unknown, changes: unknown, options?: LimitOptions): this {
-    return this.#add(
-      this.#changesTo(table).updateMany(
-        withTests(table, rows),
-        changes,
-        limitOf('updateManyRows()', options),
-      ),
-    )
+    const limit = limitOf('updateManyRows()', options)
+    return this.#add(this.#changesTo(table).update('updateMany', withTests(table, rows), changes, limit))
   }
 
   deleteRows(table: Named, ids: unknown, options?: LimitOptions): this {
-    return this.#add(this.#changesTo(table).delete(ids, limitOf('deleteRows()', options)))
+    return this.#add(this.#changesTo(table).delete('delete', ids, limitOf('deleteRows()', options)))
   }
 
   deleteManyRows(table: Named, rows: unknown, options?: LimitOptions): this {
-    return this.#add(
-      this.#changesTo(table).deleteMany(withTests(table, rows), limitOf('deleteManyRows()', options)),
-    )
+    const limit = limitOf('deleteManyRows()', options)
+    return this.#add(this.#changesTo(table).delete('deleteMany', withTests(table, rows), limit))
   }
 
   #add(change: RowChange): this {

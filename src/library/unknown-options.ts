@@ -28,6 +28,7 @@ type Rule<Method, At extends number = 0 | 1 | 2 | 3> = At extends unknown
  */
 type Rules<Handle> = { readonly [Name in keyof Handle]?: Rule<Handle[Name]> }
 type AnyRules = Readonly<Record<string, readonly [position: number, known: object]>>
+export type Method = (...args: unknown[]) => unknown
 
 const NONE = {}
 const READ = { signal: true } as const
@@ -46,11 +47,14 @@ type Handles = {
   'tx.keys': TransactionKeys
   collections: Collections
   collection: Collection
+  /** The writes that a table has in a transaction too. */
+  rows: Collection
   queue: Queue
   snapshots: Snapshots
 }
+export type HandleKind = keyof Handles
 
-const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
+const RULES: { readonly [Kind in HandleKind]: Rules<Handles[Kind]> } = {
   db: { publish: [2, NONE] },
   keys: {
     ...REPLIES,
@@ -81,13 +85,15 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
     setAlias: [2, NONE],
     dropAlias: [1, NONE],
   },
-  collection: {
+  rows: {
     insert: [1, { onConflict: true, returning: true, ...WRITE }],
     upsert: [1, { by: true, update: true, returning: true, ...WRITE }],
     update: [2, { limit: true, returning: true, ...WRITE }],
     updateMany: [2, { limit: true, returning: true, ...WRITE }],
     deleteMany: [1, { limit: true, returning: true, ...WRITE }],
     delete: [1, { limit: true, returning: true, ...WRITE }],
+  },
+  collection: {
     createIndex: [1, { unique: true, ignoreCase: true, where: true }],
     dropIndex: [1, { unique: true, permanent: true, ignoreCase: true, where: true }],
     listIndexes: [0, READ],
@@ -117,41 +123,23 @@ const RULES: { readonly [Kind in keyof Handles]: Rules<Handles[Kind]> } = {
   },
 }
 
-/** The methods that return no promise, and therefore throw instead of rejecting. */
-const SYNCHRONOUS = /\.scan$|^collections\.get$/
-
-const GUARDS = new Map(
-  Object.entries(RULES).map(([kind, rules]) => [
-    kind,
-    Object.entries(rules as AnyRules).map(([name, [position, known]]) => ({
-      name,
-      position,
-      known: Object.keys(known),
-    })),
-  ]),
-)
-
-/** Wraps the methods of `handle` in place, so that each checks its options first. */
-export function guardOptions<Handle extends object>(kind: keyof Handles, handle: Handle): Handle {
-  const methods = handle as Record<string, (...args: unknown[]) => unknown>
-  for (const { name, position, known } of GUARDS.get(kind) ?? []) {
-    const method = methods[name]
-    if (method === undefined) continue
-    methods[name] = (...args) => {
-      try {
-        if (args.length > position) refuseUnknownOptions(`${name}()`, args[position], known)
-      } catch (error) {
-        if (SYNCHRONOUS.test(`${kind}.${name}`)) throw error
-        return Promise.reject(error as Error)
-      }
-      return method(...args)
-    }
-  }
-  return handle
+/** Throws if the arguments of a method have an option that it does not know. */
+export function checkUnknownOptions(kind: HandleKind, method: string, args: readonly unknown[]): void {
+  const rule = (RULES[kind] as AnyRules)[method]
+  if (rule !== undefined && args[rule[0]] !== undefined)
+    refuseUnknownOptions(`${method}()`, args[rule[0]], Object.keys(rule[1]))
 }
 
-/** The check that `guardOptions` adds to one method. */
-export function checkUnknownOptions(kind: keyof Handles, method: string, args: readonly unknown[]): void {
-  for (const { name, position, known } of GUARDS.get(kind) ?? [])
-    if (name === method && args.length > position) refuseUnknownOptions(`${name}()`, args[position], known)
+/** Returns a method that checks its options first. It rejects with the error, except for `scan`, which returns no promise. */
+export function withOptionCheck(kind: HandleKind, name: string, method: Method): Method {
+  if (!Object.hasOwn(RULES[kind], name)) return method
+  return (...args) => {
+    try {
+      checkUnknownOptions(kind, name, args)
+    } catch (error) {
+      if (name === 'scan') throw error
+      return Promise.reject(error as Error)
+    }
+    return method(...args)
+  }
 }

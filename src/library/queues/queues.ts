@@ -25,7 +25,6 @@ import { refuseAbbreviation } from '../time-zones.ts'
 import { trace, traced } from '../tracing.ts'
 import { outside } from '../transactions/callback-context.ts'
 import { CLOSED, type NodeTransport } from '../transport.ts'
-import { guardOptions } from '../unknown-options.ts'
 import type { BatchingTransport } from './add-batches.ts'
 import { nextTickMs } from './cron.ts'
 import { Isolation } from './isolation.ts'
@@ -63,7 +62,7 @@ export function createQueues(
     ...traced<Omit<Queue<unknown>, 'work'>>(
       'queue',
       {
-        ...guardOptions('queue', createQueue(transport, checkText('the name of a queue', name))),
+        ...createQueue(transport, checkText('the name of a queue', name)),
         name,
         async add(data, options) {
           const command = addCommand(name, data, withoutSignal(options)).map(encodeArgument)

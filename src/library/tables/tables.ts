@@ -12,7 +12,7 @@ import type { HandleOptions } from '../field-rules.ts'
 import type { HandleTransport } from '../handle-policy.ts'
 import { createRebuild } from '../migrations/rebuild.ts'
 import { trace, traced } from '../tracing.ts'
-import { guardOptions } from '../unknown-options.ts'
+import { checkUnknownOptions } from '../unknown-options.ts'
 import { promiseOf } from '../when-settled.ts'
 import { type ConstraintCheck, ConstraintChecks } from './constraint-check.ts'
 import { type Declaration, declarationOf, splitOptions, UNTYPED } from './declaration.ts'
@@ -58,6 +58,7 @@ export function createTables(thread: HandleTransport): Omit<Collections, 'relate
     return withDeclaration(traced('collection', createTable(thread, name, fields), name), fields)
   }
   const get = (name: string, options?: HandleOptions): Collection => {
+    checkUnknownOptions('collections', 'get', [name, options])
     const handle = handleOf(name, options, checks.of(name, options))
     namedRules.declare(name, declaredFields(handle), false)
     return handle
@@ -88,7 +89,7 @@ export function createTables(thread: HandleTransport): Omit<Collections, 'relate
     return handle
   }
   // One handle serves every overload: the row types exist only for the compiler.
-  return guardOptions<Omit<Collections, 'relate'>>('collections', {
+  return {
     get: get as Collections['get'],
     ...traced<Omit<Collections, 'get' | 'relate'>>('collections', {
       create: create as Collections['create'],
@@ -106,7 +107,7 @@ export function createTables(thread: HandleTransport): Omit<Collections, 'relate
       dropAlias: (alias) => thread.call('dropAlias', alias).then(() => namedRules.forget(alias)),
       aliases: async (options) => abortable(thread, options).call('aliases'),
     }),
-  })
+  }
 }
 
 /** Builds a table handle, whose calls go to `transport`. */
@@ -157,14 +158,9 @@ export function createTable(
     },
     ...createSearches(thread, calls),
     explain: async (options) => abortable(thread, options).call('explain', name, sentOptions(options)),
-    ...guardOptions<Pick<Collection, 'createIndex' | 'dropIndex' | 'listIndexes' | 'load' | 'release'>>(
-      'collection',
-      {
-        ...createIndexes(transport, name),
-        load: () => transport.call('load', name),
-        release: () => transport.call('release', name),
-      },
-    ),
+    ...createIndexes(transport, name),
+    load: () => transport.call('load', name),
+    release: () => transport.call('release', name),
   }
 }
 
