@@ -82,3 +82,21 @@ for (const [title, { names, unmatched, move, counters }] of Object.entries(CASES
       for (const [name, n] of Object.entries(counters))
         assert.deepEqual(await tables.get(name).get([1], { fields: ['n'] }), [{ id: 1, n }], name)
     }))
+
+test('a write whose reply is lost reports its result, although its signal has aborted since', ({ mock }) =>
+  runConnected({ seed: 'aborted in doubt', nodes: 1 }, async ({ connect, loseNextReply }) => {
+    const rows = await (await connect()).tables.create('a', { schema: { n: 'integer' } })
+    await rows.insert([{ id: 1, n: 0 }])
+    const controller = new AbortController()
+    // oxlint-disable-next-line typescript/unbound-method -- it is applied to the client
+    const { commit: send } = ServiceClient.prototype
+    const attempts = mock.method(ServiceClient.prototype, 'commit').mock
+    attempts.mockImplementationOnce(function (this: ServiceClient, ...args) {
+      controller.abort()
+      loseNextReply()
+      return send.apply(this, args)
+    })
+    assert.equal(await rows.update([1], { n: increment(1) }, { signal: controller.signal }), 1)
+    assert.equal(attempts.callCount(), 2)
+    assert.deepEqual(await rows.get([1]), [{ id: 1, n: 1 }])
+  }))
