@@ -193,9 +193,9 @@ const BUGS: Readonly<Record<string, readonly [DirectedTest, ...Parameters<typeof
   ],
   'forwarded-write-untagged': [
     lostReplies('the leader dies before it answers'),
-    `${COMMITS}/split-write.ts`,
-    '{ id: randomHex(call.random, 16), delivery: null }',
-    'null',
+    `${COMMITS}/commit-frame.ts`,
+    'queues.forwards(first.shard)',
+    "queues.forwards(first.shard) && this.#kind !== 'write'",
   ],
   'forwarded-frame-untagged': [
     lostReplies('the leader dies before it answers'),

@@ -241,8 +241,8 @@ const BUGS: readonly Mutant[] = [
     edits: [
       edit(
         'src/server/tables/commits/split-write.ts',
-        'this.#firstKey = (this.#effects.get(deciding) as AppliedEffect).result',
-        'this.#firstKey = firstKey',
+        'this.#effects.get(this.#deciding ?? -1)?.result ?? this.#reservedKey',
+        'this.#reservedKey',
       ),
     ],
   },

@@ -7,11 +7,12 @@
  * for its end and plans the write again. The wait is bounded, because a replacement is aborted when its lease expires.
  */
 
-import { StorageError, storageError } from '../../../base/errors/errors.ts'
+import { storageError } from '../../../base/errors/errors.ts'
 import { sleep } from '../../../env/clock.ts'
 import { constraintsOf } from '../../../state/tables/catalog/constraints.ts'
 import { type Table, type Tables, tableNamed, tableWithId } from '../../../state/tables/catalog/tables.ts'
-import { type Call, newestVersion } from '../call/call.ts'
+import type { Call } from '../call/call.ts'
+import type { ShardAttempt } from '../store/shard-attempt.ts'
 
 const POLL_MS = 20
 
@@ -22,37 +23,31 @@ const POLL_MS = 20
 export class TableReplaced extends Error {}
 
 /**
- * Waits until none of the tables `planned` is being replaced. Resolves with true if a replacement has ended, so that
- * the caller can plan its write again. Resolves with false if there was none, as when a rebuild has frozen the shard.
+ * Waits until none of the tables of a refused frame is being replaced. Resolves with null once a replacement has ended, so that
+ * the caller can plan its write again. Throws `collectionRebuilding` if there was none, as when a rebuild has frozen the shard.
  */
-export async function awaitReplacement(call: Call, planned: readonly Table[]): Promise<boolean> {
+export async function awaitReplacement(call: Call, attempts: readonly ShardAttempt[]): Promise<null> {
   for (; ; await sleep(call.clock, POLL_MS)) {
     const catalog = await call.catalog.read()
     // Stop waiting if the client has disconnected. It retries through another node.
     call.signal?.throwIfAborted()
-    const states = planned.map((table) => replacementOf(catalog, table))
-    if (!states.includes('running')) return states.includes('ended')
+    const states = attempts.map(({ table }) => replacementOf(catalog, table))
+    if (states.includes('running')) continue
+    if (states.includes('ended')) return null
+    throw storageError('collectionRebuilding')
   }
 }
 
-export function isFrozen(error: unknown): boolean {
-  return error instanceof StorageError && error.name === 'collectionRebuilding'
-}
-
 /**
- * Returns the error to report for a failed write, which is usually `error`. If a restore replaced the table after only
- * some shards had applied the write, no retry can complete it, and the returned error says so.
+ * Throws if another table has taken the place of `planned`, whose shards would refuse the rest of a write that some of them have
+ * applied. After a restore, no retry can complete that write either, and the error says so.
  */
-export async function explainPartialWrite(call: Call, table: Table, error: unknown): Promise<unknown> {
-  if (!(error instanceof StorageError && error.name === 'partlyWritten' && isFrozen(error.cause)))
-    return error
-  // A failure of the wait must not take the place of `error`, which says that rows were written.
-  const isReplaced = await awaitReplacement(call, [table])
-    .then((hasEnded) => hasEnded && newestVersion(call, table).temporary !== undefined)
-    .catch(() => false)
-  if (!isReplaced) return error
-  return storageError('partlyWritten', {
-    message: `table ${table.name} was replaced during the write: its previous rows have a part of it, and the restored rows have none`,
+export function refuseReplaced(catalog: Tables, planned: Table): void {
+  const temporary = tableWithId(catalog, planned.id)?.temporary
+  if (temporary === undefined || temporary.source !== undefined || planned.temporary !== undefined) return
+  if (replacementOf(catalog, planned) !== 'ended') throw storageError('collectionRebuilding')
+  throw storageError('partlyWritten', {
+    message: `table ${planned.name} was replaced during the write: its previous rows have a part of it, and the restored rows have none`,
     hint: 'Repeat the write as a new request.',
     cause: new TableReplaced(),
   })

@@ -18,6 +18,7 @@ import { isLinked } from '../../../state/tables/catalog/references.ts'
 import type { Tables } from '../../../state/tables/catalog/tables.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { parseGuardedOutcome } from '../../../state/tables/shard/guarded-write.ts'
+import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
 import { shardId } from '../../../state/tables/shard/shard-records.ts'
 import type { Activity } from '../activity/activity.ts'
 import { type Call, callerRights } from '../call/call.ts'
@@ -38,7 +39,7 @@ import { receiptOf, recordOutcome } from '../frames/shard-steps.ts'
 import { checkJobs } from '../queue/commit-jobs.ts'
 import { keysOfCommand, requireWithinLimit } from '../queue/round-command.ts'
 import { declareGivenKeys } from '../statements/auto-ids.ts'
-import { receiptIn } from '../statements/replanning.ts'
+import { receiptIn, tagOf } from '../statements/replanning.ts'
 import { givenBytesOf, ShardAttempts } from '../statements/run-statements.ts'
 import type { ShardAttempt } from '../store/shard-attempt.ts'
 import { awaitReplacement } from './await-replacement.ts'
@@ -52,16 +53,16 @@ import {
 } from './commit-request.ts'
 import { breaksCallOrder, deferredCommands, fenceDirectAttempts } from './deferred-commands.ts'
 import type { ReceiptIn } from './former-targets.ts'
-import { type EndedFrame, type FrameResult, resultsOf, trackEncoded } from './member-results.ts'
+import { type EndedFrame, type FrameResult, resultsOf, trackWrite } from './member-results.ts'
 import { observeCommit } from './observe-commit.ts'
 import { planAgain } from './plan-again.ts'
 import { planMembers, type Routed, routeByHeaders, unplannedMember } from './plan-members.ts'
 import { type PlannedStatement, resolveStatements, statementOf } from './resolve-statements.ts'
-import { writeByGroup } from './split-write.ts'
+import { SplitWrite, type WriteOutput } from './split-write.ts'
 
 type Ended = EndedFrame['reply']
 /** A single write that the gateway has planned ends with its output (split-write.ts). */
-type Attempted = EndedFrame | { readonly output: unknown }
+type Attempted = EndedFrame | WriteOutput
 
 export async function commitFrame(
   call: Call,
@@ -71,7 +72,9 @@ export async function commitFrame(
   const committer = new Committer(call, request)
   let ended: Attempted
   try {
-    ended = await planAgain(call, (sending) => committer.attempt(sending))
+    ended = await planAgain(call, (_, isRetry) => committer.attempt(isRetry), committer.sending)
+  } catch (error) {
+    throw committer.split?.explain(error, committer.sending) ?? error
   } finally {
     committer.end()
   }
@@ -94,6 +97,9 @@ export async function commitFrame(
 class Committer {
   /** Its members are decoded once the gateway has to plan them. */
   request: CommitRequest
+  readonly sending: Sending = { mayHaveApplied: false }
+  /** Set for a single write that the gateway has planned. */
+  split: SplitWrite | null = null
   readonly #call: Call
   readonly #kind: Frame['kind']
   /** The commands of all members, in their order. */
@@ -104,7 +110,10 @@ class Committer {
   readonly #usesSession: boolean
   #tag: DedupTag | null
   #receipt: string | null = null
-  #isFirstAttempt = true
+  /** The tag of a Milvus write without an ID. It cannot recognise a frame that the gateway itself forwards again. */
+  #inferredTag: RequestTag | null = null
+  /** The version of the catalog in which the names were resolved last. */
+  #catalogVersion = 0
   #isObserved = false
   #hadStaleLease = false
 
@@ -118,7 +127,7 @@ class Committer {
     this.#hasChecks = members.some(({ checks }) => checks.length > 0)
     this.#usesSession = this.#kind === 'ordered' || this.#commands.length > 0 || this.#hasChecks
     this.#tag = tag
-    if (tag !== null) this.#takeReceipt()
+    if (tag !== null || call.requestId !== undefined) this.#takeReceipt()
   }
 
   /**
@@ -137,25 +146,25 @@ class Committer {
   }
 
   /** Every attempt resolves the tables and checks the grants again. Returns null if another attempt must follow. */
-  async attempt(sending: Sending): Promise<Attempted | null> {
+  async attempt(isRetry: boolean): Promise<Attempted | null> {
     const call = this.#call
     const { members, decode } = this.request
     const catalog = members.some(({ rows }) => rows.length > 0)
       ? await call.catalog.read()
       : call.catalog.known
-    const routed =
-      decode !== undefined && this.#isFirstAttempt ? routeByHeaders(call, catalog, members) : null
-    this.#isFirstAttempt = false
-    if (routed !== null) return this.#run(routed, catalog.version, sending)
+    if (this.split?.hasBegun === true) return this.split.resume(catalog)
+    this.#catalogVersion = catalog.version
+    const routed = decode === undefined || isRetry ? null : routeByHeaders(call, catalog, members)
+    if (routed !== null) return this.#run(routed)
     if (decode !== undefined) {
       const rows = decode()
       const decoded = members.map((one, at) => ({ ...one, rows: rows[at] ?? [], encoded: undefined }))
       this.request = { ...this.request, members: decoded, decode: undefined }
     }
-    return this.#planAndRun(catalog, sending)
+    return this.#planAndRun(catalog)
   }
 
-  async #planAndRun(catalog: Tables, sending: Sending): Promise<Attempted | null> {
+  async #planAndRun(catalog: Tables): Promise<Attempted | null> {
     const call = this.#call
     const { members } = this.request
     const requests = members.flatMap(({ rows }) => rows)
@@ -169,37 +178,42 @@ class Committer {
       if (plan.givenKeys?.length) await declareGivenKeys(call, table, plan)
       if (isLinked(table)) await bindReferences(call, table)
     }
-    if (alone !== undefined) return writeByGroup(all[0] as PlannedStatement, catalog.version)
+    if (alone !== undefined) return this.#writeByGroup(all[0] as PlannedStatement)
     let next = 0
     const statements = members.map(({ rows }) => all.slice(next, (next += rows.length)))
-    if (applied === undefined)
-      return this.#run({ statements, attempts: new ShardAttempts() }, catalog.version, sending)
+    if (applied === undefined) return this.#run({ statements, attempts: new ShardAttempts() })
     const receipts = [{ time: 0n, result: 0, note: applied.note }]
     const reply = { kind: 'repeated', receipts, replies: [] } as const
     return { reply, statements, commands: this.#commands, frame: null, attempts: [] }
   }
 
+  async #writeByGroup(planned: PlannedStatement): Promise<WriteOutput | null> {
+    const { call, table, request, plan } = planned
+    if (this.split?.table.id !== table.id) {
+      const tag = (request.planner && (await tagOf(call, table, request.planner, plan))) ?? null
+      if (tag?.delivery === null) this.#receipt = tag.id
+      else this.#inferredTag = tag
+      this.split = new SplitWrite(planned, tag?.id ?? this.#receipt, (part) => this.#run(part))
+    }
+    return this.split.attempt(planned)
+  }
+
   /** Null if the request leaves no receipt that a retry could find. */
   #receiptIn(): ReceiptIn | null {
-    const call = this.#call
+    const [call, id] = [this.#call, this.#receipt]
     const planner = loneWriteOf(this.request.members)?.planner
-    if (planner !== undefined && call.requestId === undefined)
-      return call.writeId === undefined ? null : (table) => receiptIn(call, table, planner)
-    const id = planner === undefined ? this.#receipt : changeReceipt(call)
+    if (planner !== undefined && call.writeId !== undefined) return (table) => receiptIn(call, table, planner)
     return id === null ? null : async () => id
   }
 
   /** Sends the members as one frame. */
-  async #run(
-    { statements, attempts }: Routed,
-    catalogVersion: number,
-    sending: Sending,
-  ): Promise<EndedFrame | null> {
+  async #run(routed: Routed): Promise<EndedFrame | null> {
+    const { statements, attempts } = routed
     const call = this.#call
     const commands = this.#commands
-    const { request } = this
+    const { request, sending } = this
     const isEncoded = request.decode !== undefined
-    this.#checkMembers(statements)
+    if (this.#kind !== 'write') this.#checkMembers(statements)
     const deferred = deferredCommands(request.members, statements, commands)
     const { assumed } = request
     const mustSplit =
@@ -208,16 +222,25 @@ class Committer {
       (this.#kind === 'ordered' && request.members.length > 1 && breaksCallOrder(commands, deferred)) ||
       (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, statements.flat())))
     const members =
-      isEncoded || mustSplit
+      routed.members ??
+      (isEncoded || mustSplit
         ? request.members.map((one, at) =>
             unplannedMember(attempts, one, statements[at] as PlannedStatement[]),
           )
-        : await planMembers(attempts, request.members, statements)
+        : await planMembers(attempts, request.members, statements))
+    if (this.#kind === 'write' && call.tracked !== undefined)
+      trackWrite(
+        call.tracked,
+        statements[0]?.[0] as PlannedStatement,
+        members[0] as FrameMember,
+        request.decode,
+        0,
+      )
     const jobs =
       deferred.length === 0 || mustSplit
         ? []
         : await call.lease.lendTo(checkJobs(call.outbox, deferred, this.#hadStaleLease))
-    const frame = this.#frameOf(attempts, members, deferred, jobs, catalogVersion)
+    const frame = this.#frameOf(routed, members, deferred, jobs)
 
     const earlier = deferred[0] && (await fenceDirectAttempts(call, request, commands[0] as KeyCommand))
     let reply: FrameReply = earlier ? replyOfAtomic(earlier) : { kind: 'split' }
@@ -225,7 +248,9 @@ class Committer {
       reply = await (frame.shards.length > 0
         ? call.queues.submit(frame, call, sending)
         : this.#sendKeys(frame))
-    if (reply.kind === 'split') reply = await this.#recordSplit(frame)
+    // A single write does not return to its handle. The gateway splits it.
+    if (reply.kind === 'split' && this.#kind !== 'write') reply = await this.#recordSplit(frame)
+    if (reply.kind === 'applied' && call.tracked !== undefined) call.tracked.conflicts += reply.refusals
     if (
       reply.kind === 'keysFailed' &&
       reply.failure.kind === 'error' &&
@@ -233,11 +258,7 @@ class Committer {
     )
       // The session may not have stored this error, so a delayed attempt could still apply.
       throw new RequestError('parameterInvalid', reply.failure.text)
-    if (reply.kind === 'frozen') {
-      const tables = attempts.all.map(({ table }) => table)
-      if (await awaitReplacement(call, tables)) return null
-      throw storageError('collectionRebuilding')
-    }
+    if (reply.kind === 'frozen') return awaitReplacement(call, attempts.all)
     this.#hadStaleLease ||= reply.kind === 'staleLease'
     if (reply.kind === 'outdated' || reply.kind === 'staleLease') return null
     // The results of an earlier attempt are built from its note and from plans, so the next attempt plans and finds that note again.
@@ -252,26 +273,23 @@ class Committer {
 
   /** Throws if a member spans tenants, and records what the members use. */
   #checkMembers(statements: readonly (readonly PlannedStatement[])[]): void {
-    const { members, decode } = this.request
-    const { tracked } = this.#call
+    const { members } = this.request
     members.forEach((member, at) => {
       if (!this.#isObserved) observeCommit(this.#call, member, statements[at] as PlannedStatement[])
       requireOneTenant(member, statements[at] as PlannedStatement[])
     })
     this.#isObserved = true
-    if (this.#kind !== 'write')
-      tracked?.onCommit(statements.map((own, at) => (members[at]?.kind === 'write' ? [] : own)))
-    else if (tracked && decode) trackEncoded(tracked, statements[0]?.[0] as PlannedStatement, decode, 0)
+    this.#call.tracked?.onCommit(statements.map((own, at) => (members[at]?.kind === 'write' ? [] : own)))
   }
 
   #frameOf(
-    attempts: ShardAttempts,
+    { statements, attempts, receiptsOf }: Routed,
     members: readonly FrameMember[],
     deferred: readonly Deferred[],
     jobs: FrameKeys['jobs'],
-    catalogVersion: number,
   ): Frame {
-    const { queues } = this.#call
+    const catalogVersion = this.#catalogVersion
+    const { queues, catalog } = this.#call
     const first = attempts.all[0]
     // The gateway may have to send a forwarded frame again, even if its client never does.
     if (first !== undefined && this.#tag === null && queues.forwards(first.shard)) {
@@ -281,18 +299,20 @@ class Committer {
     // A retry must get the replies of the frame's key commands. Their session stores those replies, but a receipt does not, and a
     // retry that finds a receipt stops there. So the frame leaves no receipt if it has commands and none goes through the outbox.
     const id = this.#commands.length > 0 && deferred.length === 0 ? null : this.#receipt
-    const receipts = id === null ? [] : [{ id, delivery: null, catalogVersion }]
+    const tags: RequestTag[] = id === null ? [] : [{ id, delivery: null, catalogVersion }]
+    if (this.#inferredTag !== null) tags.push({ ...this.#inferredTag, catalogVersion })
     const hasPriority = members.some(({ priority }) => priority !== undefined)
     return {
       kind: this.#kind,
-      catalogVersion,
+      catalogVersion: catalog.known.version,
       shards: attempts.frameShards(members, (attempt) => ({
-        receipts,
+        receipts: receiptsOf?.(attempt, tags) ?? tags,
         mayHold: hasPriority && mayDelayWrites(attempt),
       })),
       members,
       keys: this.#usesSession ? this.#keysOf(deferred, jobs) : null,
       bytes: members.reduce((sum, member) => sum + (member.encoded?.bytes.length ?? givenBytesOf(member)), 0),
+      returnsSequence: statements[0]?.[0]?.plan.countDeleted !== undefined,
     }
   }
 

@@ -150,13 +150,12 @@ function refuseDropped(): never {
 function account(
   call: Call,
   { members, decode }: CommitRequest,
-  { reply, frame, statements, attempts }: EndedFrame,
+  { frame, statements, attempts }: EndedFrame,
   outcomes: readonly RecordedOutcome[],
   results: readonly MemberResult[],
   activity: Activity | null,
 ): void {
   const { tracked } = call
-  if (tracked !== undefined && reply.kind === 'applied') tracked.conflicts += reply.refusals
   for (let at = 0; at < members.length; at++) {
     const { kind } = members[at] as MemberRequest
     const outcome = outcomes[at] as RecordedOutcome
@@ -169,9 +168,7 @@ function account(
     else if (planned !== undefined && result.kind !== 'again') {
       const own = frame?.kind === 'write' ? tracked : undefined
       const write = own ?? new TrackedCall(0, planned.request.method, call, planned.table, call.startedMs)
-      write.onWrite(planned.table, planned.shards)
-      if (decode === undefined) write.onProgram([], frame?.members[at] as FrameMember)
-      else if (own === undefined) trackEncoded(write, planned, decode, at)
+      if (own === undefined) trackWrite(write, planned, frame?.members[at] as FrameMember, decode, at)
       if (decode !== undefined && result.kind === 'committed')
         write.onAnswered(planned.table, { shapeKey: result.outputs[1] as string, count: 0, rowsExamined: 0 })
       write.onExamined(attempts, examined)
@@ -181,17 +178,22 @@ function account(
   }
 }
 
-/** Lets the activity report find the shape of the encoded single write at position `member`. */
-export function trackEncoded(
+/** Tells the activity report the shards and the shape of the single write at position `at`. It decodes an encoded one only on demand. */
+export function trackWrite(
   write: TrackedCall,
   { call, table, shards }: PlannedStatement,
-  decode: NonNullable<CommitRequest['decode']>,
-  member: number,
+  member: FrameMember,
+  decode: CommitRequest['decode'],
+  at: number,
 ): void {
+  if (decode === undefined) {
+    write.onWrite(table, shards)
+    return write.onProgram([], member)
+  }
   const number = shards[0] as number
   write.onForwarded(table, number, () => {
     try {
-      const { plan } = statementOf(call, table, decode()[member]?.[0] as RowRequest)
+      const { plan } = statementOf(call, table, decode()[at]?.[0] as RowRequest)
       return shapeOfOperation(plan.operationIn({ table, number, draft: 0 }))
     } catch {
       // The write itself reports the error.

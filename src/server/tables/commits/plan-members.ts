@@ -7,6 +7,7 @@ import { isLinked } from '../../../state/tables/catalog/references.ts'
 import { type Table, type Tables, tableNamed } from '../../../state/tables/catalog/tables.ts'
 import { idFieldOf, shardKeyOf } from '../../../state/tables/columns/sharding.ts'
 import type { ProgramStatement } from '../../../state/tables/executor/program.ts'
+import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
 import { type Call, databaseOf } from '../call/call.ts'
 import type { FrameMember } from '../frames/frame.ts'
 import { type Route, routeValues } from '../shards/shard-routing.ts'
@@ -21,6 +22,9 @@ import { missingPrivilege, NO_ROWS, type PlannedStatement, type RowRequest } fro
 export type Routed = {
   readonly statements: readonly (readonly PlannedStatement[])[]
   readonly attempts: ShardAttempts
+  /** Set for a part of a single write (split-write.ts): its planned member, and the request's tags that each shard records. */
+  readonly members?: readonly FrameMember[]
+  readonly receiptsOf?: (attempt: ShardAttempt, tags: readonly RequestTag[]) => readonly RequestTag[]
 }
 
 /**

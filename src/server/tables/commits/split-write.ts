@@ -1,324 +1,248 @@
 /**
- * Applies a single write that the gateway has planned to its shards. The shards in one Raft group form one frame, and are written atomically. A write
- * that spans groups has a frame for each, and is atomic only within each of them.
+ * Splits a single write that the gateway has planned by Raft group. The shards in one group form one frame, and are written
+ * atomically. A write that spans groups has a frame for each, and is atomic only within each of them.
  *
- * Failure model: no row was written unless the error is `outcomeUnknown` or `partlyWritten`.
+ * Failure model: an attempt may fail after some shards have applied their parts. The caller must therefore report the error that
+ * `explain` returns. No row was written unless that is `outcomeUnknown` or `partlyWritten`.
  */
 
 import { StorageError, storageError } from '../../../base/errors/errors.ts'
-import { randomHex } from '../../../env/random.ts'
-import { type Table, tableWithId } from '../../../state/tables/catalog/tables.ts'
+import { type Table, type Tables, tableWithId } from '../../../state/tables/catalog/tables.ts'
 import type { HybridTime } from '../../../state/tables/common/hybrid-time.ts'
-import type { MemberOutcome } from '../../../state/tables/executor/execute-round.ts'
 import type { Effect, Program } from '../../../state/tables/executor/program.ts'
 import { Rejection } from '../../../state/tables/executor/rejection.ts'
 import { tableLayoutOf } from '../../../state/tables/executor/table.ts'
 import { TABLE, worded } from '../../../state/tables/refusals/explain.ts'
 import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
-import { type Call, newestVersion } from '../call/call.ts'
-import type { Frame, FrameReply, Sending } from '../frames/frame.ts'
+import type { Sending } from '../frames/frame.ts'
 import { effectOfReceipt } from '../frames/notes.ts'
-import { isSchemaChange } from '../reads/read-rows.ts'
 import { reserveIds } from '../statements/auto-ids.ts'
-import { fitsVersion, tagOf } from '../statements/replanning.ts'
 import { givenBytesOf, runStatements, ShardAttempts } from '../statements/run-statements.ts'
 import type { ShardAttempt } from '../store/shard-attempt.ts'
-import { awaitReplacement, explainPartialWrite, isFrozen } from './await-replacement.ts'
-import { decodedEffect } from './member-results.ts'
-import { planAgain } from './plan-again.ts'
+import { refuseReplaced } from './await-replacement.ts'
+import { decodedEffect, type EndedFrame } from './member-results.ts'
+import type { Routed } from './plan-members.ts'
 import { type PlannedStatement, statementOf } from './resolve-statements.ts'
 
 /** A larger write to several shards is sent shard by shard, to stay well below the limit of a transaction. */
 const TOGETHER_BYTES_MAX = 64 * 1024 * 1024
 
-type AppliedEffect = Effect & { readonly time: HybridTime }
+/** The statement's operations in the shards `numbers`. */
+type Part = Routed & { readonly numbers: readonly number[]; readonly members: readonly [Program] }
+/** Sends a part as a frame. Resolves with null if the write must be planned again. */
+type Send = (part: Part) => Promise<EndedFrame | null>
+export type WriteOutput = { readonly output: unknown }
 
-/** The statement's operations in some of its shards. */
-type Part = {
-  readonly numbers: readonly number[]
-  readonly attempts: ShardAttempts
-  readonly program: Program
-}
-
-/**
- * Returns the output of the write. Returns null if a restore has replaced its table
- * before any row was written, so that the caller can resolve the name again.
- */
-export async function writeByGroup(
-  planned: PlannedStatement,
-  catalogVersion: number,
-): Promise<{ readonly output: unknown } | null> {
-  const { call, table, request, plan } = planned
-  const tag = request.planner && (await tagOf(call, table, request.planner, plan))
-  call.tracked?.onWrite(table, plan.shards)
-  const write = new SplitWrite(planned, tag ? { ...tag, catalogVersion } : null)
-  let effects: readonly AppliedEffect[]
-  try {
-    effects = await write.apply()
-  } catch (error) {
-    if (isFrozen(error) && (await awaitReplacement(call, plan.related?.map((one) => one.table) ?? [table])))
-      return null
-    throw await explainPartialWrite(call, table, error)
-  }
-  const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
-  const result = { time, ...write.planned.plan.summarize(effects) }
-  if (plan.countDeleted !== undefined) result.count = await plan.countDeleted(call.reader, effects)
-  return { output: request.output?.(table, result) }
-}
-
-class SplitWrite {
+/** The progress of a write in one table, across the attempts of its request. */
+export class SplitWrite {
+  readonly table: Table
+  readonly #send: Send
+  readonly #tagId: string | null
   /** The statement as it was planned last. */
-  planned: PlannedStatement
-  readonly #call: Call
-  readonly #table: Table
-  readonly #tag: RequestTag | null
+  #planned: PlannedStatement
   /** The effect in each shard that has applied its part. */
-  readonly #effects = new Map<number, AppliedEffect>()
-  /** The gateway's own tag. It recognises a frame that is forwarded again if the client's tag could not. */
-  #ownTag: RequestTag | null = null
-  /** The shards that an attempt without a known outcome may have written. The doubt outlasts a split of their part. */
-  readonly #inDoubt = new Set<number>()
+  readonly #effects = new Map<number, Effect & { readonly time: HybridTime }>()
+  /** False once the shards of a group could not share a frame. Each shard then gets its own. */
+  #isTogether = true
+  #hasSeveralParts = false
   /** Set if generated keys decide the shard of each row. */
-  #firstKey: number | undefined
-  /** The shard that records `#firstKey`, if a retry must find it. */
-  #deciding: number | undefined
-
-  constructor(planned: PlannedStatement, tag: RequestTag | null) {
-    this.planned = planned
-    this.#call = planned.call
-    this.#table = planned.table
-    this.#tag = tag
-  }
-
-  /** Resolves with the effects in the order of the plan's shards. A shard to which no generated key leads has none. */
-  async apply(): Promise<readonly AppliedEffect[]> {
-    const { shards, sharedKeys } = this.planned.plan
-    if (sharedKeys === undefined)
-      await (shards.length === 1 ? this.#applyWhole(shards) : this.#applyAll(shards))
-    else {
-      const firstKey = await reserveIds(this.#call, this.#table, sharedKeys.count, sharedKeys.preferred)
-      this.#firstKey = firstKey
-      if (this.#tag === null) await this.#applyAll(sharedKeys.shardsFrom(firstKey))
-      else await this.#insertOnce(firstKey, this.#tag, sharedKeys.shardsFrom)
-    }
-    return shards.flatMap((number) => this.#effects.get(number) ?? [])
-  }
-
+  #reservedKey: number | undefined
   /**
-   * Inserts from `firstKey`, unless an earlier attempt of the same request chose another first key. The keys determine each row's
-   * shard, so one shard, which the request tag selects, records the first key before or with the others.
+   * A retry must use the first key of the original request, because the keys determine each row's shard. This shard, which the
+   * request tag selects, therefore records that key before or with the others.
    */
-  async #insertOnce(
-    firstKey: number,
-    { id }: RequestTag,
-    shardsFrom: (firstKey: number) => readonly number[],
-  ): Promise<void> {
-    const deciding = Number.parseInt(id.slice(-4), 16) % this.planned.plan.shards.length
-    this.#deciding = deciding
-    const filled = shardsFrom(firstKey)
-    const groups = this.#byGroup([...new Set([deciding, ...filled])])
-    const parts = await Promise.all(groups.map((numbers) => this.#prepare(numbers)))
-    if (parts.length === 1) await this.#applyPart(parts[0] as Part)
-    else await Promise.all(parts.map((part) => this.#isRejected(part)))
-    if (!this.#effects.has(deciding)) await this.#applyWhole([deciding])
-    this.#firstKey = (this.#effects.get(deciding) as AppliedEffect).result
-    const isRetry = this.#firstKey !== firstKey
-    const others = shardsFrom(this.#firstKey).filter(
-      (number) => number !== deciding && (isRetry || !this.#effects.has(number)),
-    )
-    if (isRetry || filled.includes(deciding))
-      await ofAllShards([Promise.resolve(), ...this.#startAll(await this.#partsOf(others, isRetry))])
-    else await this.#applyAll(others).catch(rejectWithoutRetry)
+  readonly #deciding: number | undefined
+
+  /** `tagId` identifies the request in the retries of its client. */
+  constructor(planned: PlannedStatement, tagId: string | null, send: Send) {
+    const { shards, sharedKeys } = planned.plan
+    this.table = planned.table
+    this.#planned = planned
+    this.#tagId = tagId
+    this.#send = send
+    if (sharedKeys !== undefined && tagId !== null)
+      this.#deciding = Number.parseInt(tagId.slice(-4), 16) % shards.length
   }
 
-  /** Validates all parts before it writes any, so that an invalid request changes nothing. */
-  async #applyAll(numbers: readonly number[], isTogether = true): Promise<void> {
-    const groups = isTogether ? this.#byGroup(numbers) : numbers.map((number) => [number])
-    const parts = await Promise.all(groups.map((own) => this.#prepare(own)))
-    const areRejected = parts.length > 1 ? await Promise.all(parts.map((part) => this.#isRejected(part))) : []
+  get hasBegun(): boolean {
+    return this.#effects.size > 0
+  }
+
+  /** Writes the shards that have not applied their parts. Returns null if the write must be planned again for some of them. */
+  async attempt(planned: PlannedStatement): Promise<WriteOutput | null> {
+    const { call, table, request, plan } = planned
+    const { sharedKeys } = plan
+    this.#planned = planned
+    if (sharedKeys)
+      this.#reservedKey ??= await reserveIds(call, table, sharedKeys.count, sharedKeys.preferred)
+    for (let pending = this.#pending(); pending.length > 0; pending = this.#pending()) {
+      const parts = await this.#nextParts(pending)
+      if ((await settleAll(parts.map((part) => this.#apply(part)))).includes(false)) return null
+    }
+    // A shard to which no generated key leads has no effect.
+    const effects = plan.shards.flatMap((number) => this.#effects.get(number) ?? [])
+    const time = effects.reduce((latest, effect) => (effect.time > latest ? effect.time : latest), 0n)
+    const result = { time, ...plan.summarize(effects) }
+    if (plan.countDeleted !== undefined) result.count = await plan.countDeleted(call.reader, effects)
+    return { output: request.output?.(table, result) }
+  }
+
+  /** As `attempt`, for a write that `hasBegun`. It must complete in the same table, even if the name now refers to another. */
+  resume(catalog: Tables): Promise<WriteOutput | null> {
+    const current = tableWithId(catalog, this.table.id)
+    if (current === null)
+      throw new RequestError('collectionNotFound', worded`the ${TABLE} was dropped while it was written to`)
+    refuseReplaced(catalog, this.table)
+    return this.attempt(statementOf(this.#planned.call, current, this.#planned.request))
+  }
+
+  /** Returns the error to report for a write whose last attempt has thrown `error`. */
+  explain(error: unknown, { mayHaveApplied }: Sending): unknown {
+    if (!isRefusal(error)) return error
+    // A rejection proves only that its own part was not applied.
+    if (mayHaveApplied && this.#hasSeveralParts) return storageError('outcomeUnknown', { cause: error })
+    const { size } = this.#effects
+    if (size !== 1 || !this.#hasDecidedWithoutRows())
+      return afterPartialWrite(error, size, size + this.#pending().length)
+    if (!(error instanceof StorageError)) return error
+    // SDKs must not retry. An automatic retry on the same connection would store a second deduplication record with other keys
+    // (state/tables/shard/request-receipts.ts).
+    const message = `${error.code} ${error.name}: no row was written: ${error.message} ${error.hint}`
+    return new RequestError('internal', message)
+  }
+
+  /** The first key that the deciding shard has recorded, or else the one that this gateway has reserved. */
+  get #firstKey(): number | undefined {
+    return this.#effects.get(this.#deciding ?? -1)?.result ?? this.#reservedKey
+  }
+
+  /** The shards that get rows. */
+  #filled(): readonly number[] {
+    const { shards, sharedKeys } = this.#planned.plan
+    const firstKey = this.#firstKey
+    return firstKey === undefined ? shards : (sharedKeys?.shardsFrom(firstKey) ?? shards)
+  }
+
+  #pending(): number[] {
+    const all =
+      this.#deciding === undefined ? this.#filled() : [...new Set([this.#deciding, ...this.#filled()])]
+    return all.filter((number) => !this.#effects.has(number))
+  }
+
+  /** If the recorded key is not this gateway's, an earlier attempt of the request may have written any shard. */
+  #hasDecidedWithoutRows(): boolean {
+    const deciding = this.#deciding
+    return (
+      deciding !== undefined && this.#firstKey === this.#reservedKey && !this.#filled().includes(deciding)
+    )
+  }
+
+  /** Returns the parts to send now. It validates all parts before any is written, so that an invalid request changes nothing. */
+  async #nextParts(pending: readonly number[]): Promise<readonly Part[]> {
+    const { router } = this.#planned.call
+    const { shards } = tableLayoutOf(this.table)
+    const groups = Map.groupBy(pending, (one) =>
+      this.#isTogether ? router.groupOf(shards[one] as string) : one,
+    )
+    const parts = await Promise.all(groups.values().map((numbers) => this.#prepare(numbers)))
+    if (parts.length === 1 || this.hasBegun) return parts
+    this.#hasSeveralParts = true
+    const areRejected = await Promise.all(parts.map(isRejected))
+    if (this.#deciding !== undefined) return [await this.#prepare([this.#deciding])]
     // Send the rejected parts first. Each throws, unless its shards have the receipts of an earlier attempt that succeeded.
-    const first = this.#startAll(parts.filter((_, at) => areRejected[at] === true))
-    await ofAllShards(first)
-    await ofAllShards([...first, ...this.#startAll(parts.filter((_, at) => areRejected[at] !== true))])
-  }
-
-  #partsOf(numbers: readonly number[], isRetry: boolean): Promise<Part[]> {
-    return Promise.all(this.#byGroup(numbers).map((own) => this.#prepare(own))).catch((cause: unknown) => {
-      // The deciding shard has applied its part.
-      throw storageError(isRetry ? 'outcomeUnknown' : 'partlyWritten', { cause })
-    })
-  }
-
-  /** Returns a promise for each shard of the parts. */
-  #startAll(parts: readonly Part[]): Promise<void>[] {
-    return parts.flatMap((part) => {
-      const applied = this.#applyWhole(part.numbers, part)
-      return part.numbers.map(() => applied)
-    })
-  }
-
-  async #applyWhole(numbers: readonly number[], part?: Part): Promise<void> {
-    const settled = await this.#applyPart(part ?? (await this.#prepare(numbers)))
-    if (settled.length === numbers.length) return
-    // A single shard is split only from the shards of its parents and children.
-    if (numbers.length === 1) throw storageError('crossGroup')
-    const rest = this.#applyAll(
-      numbers.filter((number) => !settled.includes(number)),
-      settled.length > 0,
-    )
-    await ofAllShards(numbers.map((number) => (settled.includes(number) ? Promise.resolve() : rest)))
-  }
-
-  #byGroup(numbers: readonly number[]): number[][] {
-    const { shards } = tableLayoutOf(this.#table)
-    return [...Map.groupBy(numbers, (number) => this.#call.router.groupOf(shards[number] as string)).values()]
+    return areRejected.includes(true) ? parts.filter((_, at) => areRejected[at]) : parts
   }
 
   async #prepare(numbers: readonly number[]): Promise<Part> {
+    const { call, table, plan } = this.#planned
+    const firstKey = this.#firstKey
     const attempts = new ShardAttempts()
-    const [call, { request, table, plan }] = [this.#call, this.planned]
-    const current = newestVersion(call, table)
-    // The name of a related table may have moved since the last attempt.
-    if (plan.related !== undefined || !fitsVersion(plan, table, current))
-      this.planned = statementOf(call, current, request)
-    const operations = await attempts.operationsOf(
-      call,
-      this.planned.table,
-      this.planned.plan,
-      numbers,
-      this.#firstKey,
-    )
-    return {
-      numbers,
-      attempts,
-      program: attempts.link<Program>({ goal: 'write', statements: [{ operations }] }),
-    }
-  }
-
-  /** Runs the part on the current rows without writing it. Throws if it is invalid. */
-  async #isRejected({ attempts, program }: Part): Promise<boolean> {
-    try {
-      return (await runStatements(attempts.all, program)).conclusion.kind === 'rejected'
-    } catch (error) {
-      // The queue finds the part outdated too, and it is then planned again.
-      if (isSchemaChange(error)) return false
-      throw error
-    }
-  }
-
-  /** Resolves with the shards that now have their effects: all, those that an earlier attempt has written, or none if it must be split. */
-  #applyPart(first: Part): Promise<readonly number[]> {
-    const call = this.#call
-    const sending = { mayHaveApplied: first.numbers.some((number) => this.#inDoubt.has(number)) }
-    const attempt = async (_: Sending, isRetry: boolean): Promise<readonly number[] | null> => {
-      const part = isRetry ? await this.#prepareAgain(first.numbers) : first
-      const frame = this.#frameOf(part)
-      if (part.numbers.length > 1 && frame.bytes > TOGETHER_BYTES_MAX) return []
-      call.tracked?.onProgram(part.attempts.all, part.program)
-      const reply = await call.queues.submit(frame, call, sending)
-      if (sending.mayHaveApplied) for (const number of part.numbers) this.#inDoubt.add(number)
-      return this.#settle(part, reply)
-    }
-    return planAgain(call, attempt, sending)
-  }
-
-  async #prepareAgain(numbers: readonly number[]): Promise<Part> {
-    const current = tableWithId(await this.#call.catalog.read(), this.#table.id)
-    if (current === null)
-      throw new RequestError('collectionNotFound', worded`the ${TABLE} was dropped while it was written to`)
-    const part = await this.#prepare(numbers)
-    // The shard of a replaced table would refuse every further plan.
-    if (
-      current.temporary !== undefined &&
-      current.temporary.source === undefined &&
-      this.#table.temporary === undefined
-    )
-      throw storageError('collectionRebuilding')
-    return part
-  }
-
-  #frameOf({ numbers, attempts, program }: Part): Frame {
-    const call = this.#call
-    if (this.#tag?.delivery !== null && call.queues.forwards((attempts.all[0] as ShardAttempt).shard))
-      this.#ownTag ??= { id: randomHex(call.random, 16), delivery: null }
-    const receiptsOf = ({ draft, number }: ShardAttempt): RequestTag[] => {
+    const operations = await attempts.operationsOf(call, table, plan, numbers, firstKey)
+    const program = attempts.link<Program>({ goal: 'write', statements: [{ operations }] })
+    const receiptsOf = (
+      { draft, number }: ShardAttempt,
+      tags: readonly RequestTag[],
+    ): readonly RequestTag[] => {
       if (draft >= numbers.length) return []
-      const tag = this.#tag
-      if (number !== (this.#deciding ?? number))
-        return [{ id: `${tag?.id}-${this.#firstKey}`, delivery: null }]
-      return [this.#ownTag, tag].filter((one) => one !== null)
+      return number === (this.#deciding ?? number)
+        ? tags
+        : [{ id: `${this.#tagId}-${firstKey}`, delivery: null }]
     }
-    return {
-      kind: 'write',
-      catalogVersion: call.catalog.known.version,
-      shards: attempts.frameShards([program], (attempt) => ({
-        receipts: receiptsOf(attempt),
-        mayHold: false,
-      })),
-      members: [program],
-      keys: null,
-      bytes: givenBytesOf(program),
-      returnsSequence: this.planned.plan.countDeleted !== undefined,
-    }
+    return { numbers, attempts, statements: [[this.#planned]], members: [program], receiptsOf }
   }
 
-  /** Stores the effects of a reply, and returns their shards. Returns null if the part must be planned again. */
-  #settle({ numbers, attempts }: Part, reply: FrameReply): readonly number[] | null {
-    if (reply.kind === 'frozen') throw storageError('collectionRebuilding')
-    if (reply.kind === 'split') return []
+  /** Sends the part, and stores the effects of the shards that have applied it. Returns false if it must be planned again. */
+  async #apply(part: Part): Promise<boolean> {
+    const { numbers, members } = part
+    if (numbers.length === 1 || givenBytesOf(members[0]) <= TOGETHER_BYTES_MAX) {
+      const ended = await this.#send(part)
+      if (ended === null) return false
+      this.#storeEffects(numbers, ended)
+      if (numbers.some((number) => this.#effects.has(number))) return true
+    }
+    // A single shard is split only from the shards of its parents and children.
+    if (numbers.length === 1) throw storageError('crossGroup')
+    this.#isTogether = false
+    return true
+  }
+
+  /** The reply to a retry has effects only for the shards that the earlier attempt has written. */
+  #storeEffects(numbers: readonly number[], { reply, attempts }: EndedFrame): void {
+    if (reply.kind === 'split') return
     if (reply.kind === 'keysFailed')
       throw new RequestError(
         'parameterTooLarge',
         `the write changed nothing: ${reply.failure.kind === 'error' ? reply.failure.text : reply.failure.kind}`,
       )
-    if (reply.kind !== 'applied' && reply.kind !== 'repeated') return null
-    const outcome = reply.kind === 'applied' ? (reply.outcomes[0] as MemberOutcome) : null
+    const { call, plan } = this.#planned
+    const outcome = reply.kind === 'applied' ? reply.outcomes[0] : undefined
     if (outcome?.kind === 'rejected') throw Rejection.from(outcome.rejection)
-    const { tracked } = this.#call
-    if (tracked !== undefined && reply.kind === 'applied' && outcome?.kind === 'done') {
-      tracked.conflicts += reply.refusals
-      tracked.onExamined(attempts.all, outcome.examined)
-    }
-    return numbers.filter((number, at) => {
-      const receipt = reply.receipts[at] ?? null
-      const isOwn = outcome?.kind === 'done' && this.planned.plan.countDeleted === undefined
+    if (outcome?.kind === 'done') call.tracked?.onExamined(attempts, outcome.examined)
+    const isOwn = outcome?.kind === 'done' && plan.countDeleted === undefined
+    for (const [at, number] of numbers.entries()) {
+      const receipt = reply.receipts[at]
       const effect = isOwn ? outcome.effects[0]?.[at] : receipt && effectOfReceipt(receipt)
       if (effect) this.#effects.set(number, { time: receipt?.time ?? 0n, ...decodedEffect(effect) })
-      return Boolean(effect)
-    })
+    }
   }
 }
 
-/** Waits for all shards even if one fails: a part still in flight could overwrite the client's next write. */
-export async function ofAllShards(writes: readonly Promise<unknown>[]): Promise<void> {
-  const ends = await Promise.allSettled(writes)
-  const errors = ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []))
-  if (errors.length === 0) return
-  for (const error of errors) if (!isRefusal(error)) throw error
-  // A dropped table keeps no part of the write.
-  for (const error of errors)
-    if (error instanceof RequestError && error.kind === 'collectionNotFound') throw error
-  const [cause] = errors as [Error]
-  if (errors.length === writes.length) throw cause
-  const message = `${writes.length - errors.length} of ${writes.length} shards applied their part of the write; another failed: ${cause.message}`
-  throw storageError('partlyWritten', { message, cause })
+/** Runs the part on the current rows without writing it. Throws if it is invalid. */
+async function isRejected({ attempts, members: [program] }: Part): Promise<boolean> {
+  return (await runStatements(attempts.all, program)).conclusion.kind === 'rejected'
 }
 
-/**
- * Rethrows a refusal as an error that SDKs do not retry. An automatic retry on the same connection would store a second
- * deduplication record with other keys (state/tables/shard/request-receipts.ts).
- */
-function rejectWithoutRetry(error: unknown): never {
-  if (!(error instanceof StorageError) || !isRefusal(error)) throw error
-  throw new RequestError(
-    'internal',
-    `${error.code} ${error.name}: no row was written: ${error.message} ${error.hint}`,
-  )
+/** Waits for a change that each shard applies on its own, and reports `partlyWritten` if only some have. */
+export async function ofAllShards(writes: readonly Promise<unknown>[]): Promise<void> {
+  let applied = 0
+  await settleAll(writes.map((write) => write.then(() => ++applied))).catch((cause: unknown) => {
+    throw afterPartialWrite(cause, applied, writes.length)
+  })
+}
+
+/** Waits for all shards even if one fails: a part still in flight could overwrite the client's next write. */
+async function settleAll<Result>(writes: readonly Promise<Result>[]): Promise<Result[]> {
+  const ends = await Promise.allSettled(writes)
+  const errors = ends.flatMap((end): unknown[] => (end.status === 'rejected' ? [end.reason] : []))
+  if (errors.length === 0) return ends.map((end) => (end as PromiseFulfilledResult<Result>).value)
+  throw errors.find((error) => !isRefusal(error)) ?? errors.find(isDropped) ?? errors[0]
+}
+
+/** Returns the error to report for a write that has failed with `cause`, after `applied` of its `total` shards have their parts. */
+function afterPartialWrite(cause: unknown, applied: number, total: number): unknown {
+  // A dropped table keeps no part of the write.
+  if (applied === 0 || !isRefusal(cause) || isDropped(cause)) return cause
+  const message = `${applied} of ${total} shards applied their part of the write; another failed: ${cause.message}`
+  return storageError('partlyWritten', { message, cause })
+}
+
+function isDropped(error: unknown): boolean {
+  return error instanceof RequestError && error.kind === 'collectionNotFound'
 }
 
 /** Whether the error guarantees that its shards wrote nothing. */
-function isRefusal(error: unknown): boolean {
+function isRefusal(error: unknown): error is Error {
   return (
     error instanceof RequestError ||
     (error instanceof StorageError && !['outcomeUnknown', 'partlyWritten'].includes(error.name))

@@ -133,11 +133,7 @@ export class ProcedureCaller {
     const reply = await call.queues.submit(frame, call, sending)
     if (reply.kind === 'repeated') return this.#recorded(reply.receipts)
     if (reply.kind === 'split' || reply.kind === 'keysFailed') return this.#refuse(frame, reply)
-    if (reply.kind === 'frozen') {
-      const tables = attempts.all.map(({ table }) => table)
-      if (await awaitReplacement(call, tables)) return null
-      throw storageError('collectionRebuilding')
-    }
+    if (reply.kind === 'frozen') return awaitReplacement(call, attempts.all)
     this.#hadStaleLease ||= reply.kind === 'staleLease'
     if (reply.kind !== 'applied') {
       for (const [, id, count] of reply.needs?.generated ?? [])

@@ -11,7 +11,7 @@ import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { toSent } from '../../../state/tables/refusals/sent-refusal.ts'
 import type { RequestTag } from '../../../state/tables/shard/request-receipts.ts'
 import type { Call } from '../call/call.ts'
-import { changeReceipt, explicitTag, inferredTag, type RequestContent } from '../call/request-tags.ts'
+import { explicitTag, inferredTag, type RequestContent } from '../call/request-tags.ts'
 import type { PlanContext, Planner, RowPlan } from './row-plan.ts'
 
 /** Whether a plan for the version `planned` of a table encodes its rows as the version `current` needs them. */
@@ -23,8 +23,8 @@ export function fitsVersion({ keepsNewFields }: RowPlan, planned: Table, current
 }
 
 /**
- * Returns the tag by which the shards recognise a retry of a single write. The library never reuses a request ID, so its tag need not
- * cover the content. A Milvus client chooses its own IDs, or sends none.
+ * Returns the tag by which the shards recognise a retry of a Milvus write. Its client chooses its own IDs, or sends none, so the tag
+ * covers the content. The library never reuses a request ID, so that ID suffices, and its writes get null.
  */
 export async function tagOf(
   call: Call,
@@ -32,8 +32,7 @@ export async function tagOf(
   planner: Planner,
   plan: RowPlan,
 ): Promise<RequestTag | null> {
-  const { requestId, writeId, sender } = call
-  if (requestId !== undefined) return { id: changeReceipt(call), delivery: null }
+  const { writeId, sender } = call
   if (writeId !== undefined) return explicitTag(call, writeId, ...taggedContent(call, table, planner, plan))
   if (!plan.infersTag || sender === undefined) return null
   return inferredTag(call, sender, ...taggedContent(call, table, planner, plan))
