@@ -3,8 +3,8 @@
 import { decodeRows, type WriteRequest } from '../../src/milvus/rows-decoder.ts'
 import { internalCommand } from '../../src/redis/data-request.ts'
 import type { RowRequest } from '../../src/server/tables/commits/resolve-statements.ts'
-import { deleteRows } from '../../src/server/tables/statements/delete-rows.ts'
-import { upsertRows } from '../../src/server/tables/statements/write-rows.ts'
+import { planDelete } from '../../src/server/tables/statements/delete-rows.ts'
+import { planUpsert } from '../../src/server/tables/statements/write-rows.ts'
 import type { Reply } from '../../src/state/keys/reply.ts'
 import {
   DOCUMENTS,
@@ -51,7 +51,7 @@ export function deleteChange(name: string, expression: string): RowRequest {
     method: 'Delete',
     database: '',
     name,
-    planner: deleteRows({ expression, values: new Map() }),
+    planner: (_, table) => planDelete(table, { expression, values: new Map() }),
   }
 }
 
@@ -62,7 +62,9 @@ export function upsertChange(name: string, rows: readonly Row[]): RowRequest {
     database: '',
     name,
     planner:
-      rows.length === 0 ? undefined : upsertRows((schema, rules) => decodeRows(schema, message, rules)),
+      rows.length === 0
+        ? undefined
+        : (_, table) => planUpsert(table, (schema, rules) => decodeRows(schema, message, rules)),
   }
 }
 

@@ -9,7 +9,8 @@ import { writeOnce } from '../../../src/server/tables/commits/write-once.ts'
 import { CommitQueues } from '../../../src/server/tables/queue/commit-queues.ts'
 import { ShardReader } from '../../../src/server/tables/reader/shard-reader.ts'
 import { StoredCounts } from '../../../src/server/tables/reader/stored-counts.ts'
-import { type RowSource, upsertRows } from '../../../src/server/tables/statements/write-rows.ts'
+import type { Planner } from '../../../src/server/tables/statements/row-plan.ts'
+import { planUpsert, type RowSource } from '../../../src/server/tables/statements/write-rows.ts'
 import { DataType } from '../../../src/state/tables/columns/schema.ts'
 import { Draft } from '../../../src/state/tables/executor/draft.ts'
 import { rowsOfBulk, toBulkRows } from '../../../src/state/tables/values/bulk-rows.ts'
@@ -240,7 +241,7 @@ test('an insert into several shards and an import keep a row that is upserted un
       { field: makeField(0, 'place', DataType.floatVector, { dimension: 2 }), values: [new Uint8Array(8)] },
     ]
     const source: RowSource = (schema, rules) => rowsOfBulk(schema, toBulkRows(columns, 0, 1), rules)
-    const write = upsertRows(source, { hasReservedKeys: true })
+    const write: Planner = (_, table) => planUpsert(table, source, { hasReservedKeys: true })
     const target = { database: '', name: 'rows' }
     await tables.run('Upsert', target, (call) => writeOnce(call, target, write), {})
     assert.deepEqual(

@@ -10,7 +10,8 @@ import { NodeCatalog } from '../../../src/server/tables/catalog/table-catalog.ts
 import { writeOnce } from '../../../src/server/tables/commits/write-once.ts'
 import { ShardReader } from '../../../src/server/tables/reader/shard-reader.ts'
 import { ShardRouter } from '../../../src/server/tables/shards/shard-router.ts'
-import { insertRows } from '../../../src/server/tables/statements/write-rows.ts'
+import type { Planner } from '../../../src/server/tables/statements/row-plan.ts'
+import { planInsert } from '../../../src/server/tables/statements/write-rows.ts'
 import { ShardView } from '../../../src/state/tables/view/shard-view.ts'
 import type { SimCluster } from '../../cluster/sim-cluster.ts'
 import { createSimObjectStore } from '../../object-store/object-store.ts'
@@ -266,7 +267,8 @@ test('a sharded collection is aggregated, backfilled in its partitions and rebui
     const partition = { db_name: '', collection_name: 'rows', partition_name: 'named' }
     await milvus.execute('CreatePartition', partition)
     const { tables: collections } = cluster.nodes[0]?.running ?? assert.fail('the node is not running')
-    const planner = insertRows(rowSource([{ a: 3 }]), { partitionName: 'named' })
+    const planner: Planner = (_, table) =>
+      planInsert(table, rowSource([{ a: 3 }]), { partitionName: 'named' })
     await collections.run(
       'Insert',
       { database: '', name: 'rows' },

@@ -7,7 +7,8 @@ import { increment } from '../../../src/api/increment.ts'
 import { decodeRows, type WriteRequest } from '../../../src/milvus/rows-decoder.ts'
 import { CommitQueue } from '../../../src/server/tables/queue/commit-queue.ts'
 import { CommitQueues } from '../../../src/server/tables/queue/commit-queues.ts'
-import { insertRows } from '../../../src/server/tables/statements/write-rows.ts'
+import type { Planner } from '../../../src/server/tables/statements/row-plan.ts'
+import { planInsert } from '../../../src/server/tables/statements/write-rows.ts'
 import { slotOf } from '../../../src/state/keys/slot.ts'
 import type { SimNode } from '../../cluster/sim-node.ts'
 import { waitingJobs } from '../../library/application.ts'
@@ -35,7 +36,8 @@ function commitWithoutId(
   { running }: SimNode,
   ...commands: readonly (readonly string[])[]
 ): Promise<unknown> {
-  const planner = insertRows((schema, rules) => decodeRows(schema, INSERT as WriteRequest, rules))
+  const planner: Planner = (_, table) =>
+    planInsert(table, (schema, rules) => decodeRows(schema, INSERT as WriteRequest, rules))
   const rows = [{ database: '', name: 'rows', method: 'Insert', planner }]
   const member = {
     ...commandsOnly(...commands),

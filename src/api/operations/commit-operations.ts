@@ -9,7 +9,6 @@ import { isCount, isString } from '../../base/json/json-shape.ts'
 import { internalCommand, type ReservedPosition } from '../../redis/data-request.ts'
 import {
   type CommitRequest,
-  loneWriteOf,
   type MemberRequest,
   type Placement,
 } from '../../server/tables/commits/commit-request.ts'
@@ -76,9 +75,6 @@ export function commitOperations(context: OperationContext): CommitOperations {
         else if (sent.length === 1) return { answers: [['done', request]] }
         else throw invalidArgument('a member of the frame has an invalid or denied command')
       }
-      const alone = hasHeaders ? undefined : loneWriteOf(members)
-      if (alone !== undefined && alone.planner === undefined)
-        return caller.describe(alone.name).then(() => ({ answers: [['done', []]] }))
       const request = {
         members,
         tag: context.requestId,

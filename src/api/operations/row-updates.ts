@@ -3,23 +3,33 @@
  * application often passes the key along with the other fields, so this module separates the two.
  */
 
-import { resolveAssignment, type UpdateOptions } from '../../server/tables/statements/update-rows.ts'
-import type { UpsertByOptions } from '../../server/tables/statements/upsert-by.ts'
 import type { Table } from '../../state/tables/catalog/tables.ts'
-import type { Field, Schema } from '../../state/tables/columns/schema.ts'
-import { isKeyField } from '../../state/tables/columns/sharding.ts'
+import type { Field } from '../../state/tables/columns/schema.ts'
+import { isKeyField, withoutKeyFields } from '../../state/tables/columns/sharding.ts'
+import { type Amount, resolveIncrement } from '../../state/tables/executor/increments.ts'
+import type { Assignment } from '../../state/tables/executor/program.ts'
+import { tableLayoutOf } from '../../state/tables/executor/table.ts'
+import { timeZoneOf } from '../../state/tables/request/property-values.ts'
+import { type Cell, cellAt } from '../../state/tables/values/cells.ts'
+import { toBlock } from '../../state/tables/values/row-block.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
 import { rowSource } from './row-encoding.ts'
 
-export type RowUpdate = Required<Pick<UpdateOptions, 'increments'>> & { readonly changes: Row }
+export type RowUpdate = {
+  readonly changes: Row
+  readonly increments: readonly (readonly [name: string, by: Amount])[]
+}
 
-/** Checks the form of an update. Returns the key fields that it names, and its other values. */
-export function splitKeys(
+/** Validates the new values and increments of an update. `keepsKey` must hold for each key field that it names. */
+export function resolveAssignment(
   what: string,
-  schema: Schema,
+  table: Table,
   { changes, increments = [] }: Partial<RowUpdate>,
-): { readonly keys: readonly Field[]; readonly values: Row } {
+  required: readonly string[] | undefined,
+  keepsKey: (key: Field, value: unknown) => boolean,
+): Assignment {
+  const { schema, properties } = table
   if (!isPlainObject(changes)) throw invalidArgument(`${what} takes an object with the new values`)
   if (
     !Array.isArray(increments) ||
@@ -27,17 +37,28 @@ export function splitKeys(
   )
     throw invalidArgument('increments must be pairs of a field and an amount')
   const keys = schema.fields.filter((field) => isKeyField(field) && changes[field.name] !== undefined)
-  const values =
+  for (const key of keys)
+    if (!keepsKey(key, changes[key.name]))
+      throw invalidArgument(
+        `${what} cannot change the ${key.isShardKey ? 'shard' : 'primary'} key '${key.name}'; insert a new row instead`,
+      )
+  const others =
     keys.length === 0
       ? changes
       : Object.fromEntries(Object.entries(changes).filter(([name]) => !keys.some((key) => key.name === name)))
-  return { keys, values }
-}
-
-export function refuseKeyChange(what: string, { isShardKey, name }: Field): never {
-  throw invalidArgument(
-    `${what} cannot change the ${isShardKey ? 'shard' : 'primary'} key '${name}'; insert a new row instead`,
-  )
+  const rules = { autoId: 'refused', isPartial: true, timeZone: timeZoneOf(properties) } as const
+  const { values } = toBlock(rowSource([others], required)(withoutKeyFields(schema), rules))
+  const { bySlot } = tableLayoutOf(table)
+  // The array has a slot for every field. Each row keeps a copy, which would overallocate if it had to grow.
+  const cells = new Array<Cell | undefined>(bySlot.length)
+  for (let slot = 0; slot < values.length; slot++) {
+    const given = values[slot]
+    if (given !== undefined) cells[slot] = cellAt(bySlot[slot] as Field, given, 0)
+  }
+  return {
+    changes: cells,
+    increments: increments.map(({ 0: name, 1: by }) => resolveIncrement(schema, name, by)),
+  }
 }
 
 /** Validates the updates of an upsert, whether or not their rows exist. An update may repeat the key of its own row. */
@@ -47,22 +68,16 @@ export function resolveUpdates(
   rows: readonly Row[],
   updates: readonly RowUpdate[],
   required: readonly string[] | undefined,
-): UpsertByOptions['update'] {
+): Assignment[] {
   if (
     !Array.isArray(updates as unknown) ||
     ![1, rows.length].includes(updates.length) ||
     !updates.every(isPlainObject)
   )
     throw invalidArgument('update must have the new values for each row, or one set of them for all')
-  return updates.map((update, at) => {
-    const { keys, values } = splitKeys(what, table.schema, update)
-    for (const key of keys)
-      if (
-        (updates.length === 1 ? rows : rows.slice(at, at + 1)).some(
-          (row) => row[key.name] !== update.changes[key.name],
-        )
-      )
-        refuseKeyChange(what, key)
-    return resolveAssignment(table, rowSource([values], required), update.increments)
-  })
+  return updates.map((update, at) =>
+    resolveAssignment(what, table, update, required, ({ name }, value) =>
+      (updates.length === 1 ? rows : rows.slice(at, at + 1)).every((row) => row[name] === value),
+    ),
+  )
 }

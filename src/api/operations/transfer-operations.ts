@@ -36,7 +36,8 @@ import { addPartition, creationOf } from '../../server/tables/definitions/define
 import { loadedShare, shortageOf } from '../../server/tables/reads/load-progress.ts'
 import { countRows } from '../../server/tables/reads/row-counts.ts'
 import { reserveIds } from '../../server/tables/statements/auto-ids.ts'
-import { encodeGivenRows, type RowSource, upsertRows } from '../../server/tables/statements/write-rows.ts'
+import type { Planner } from '../../server/tables/statements/row-plan.ts'
+import { encodeGivenRows, planUpsert, type RowSource } from '../../server/tables/statements/write-rows.ts'
 import { AUTO_ID_MIN_LIMIT, AUTO_ID_MIN_PROPERTY } from '../../state/tables/catalog/key-floor.ts'
 import { isSchemaHistory } from '../../state/tables/catalog/schema-history.ts'
 import { checkName } from '../../state/tables/catalog/schema-rules.ts'
@@ -234,11 +235,12 @@ async function writeColumns(
   if (!areBulkOptions(options) || !isCount(rows?.count) || !areNamedColumns(rows.columns))
     throw invalidArgument('writeColumns takes the count and the columns of its rows, and its options')
   const source: RowSource = (schema, rules) => rowsOfBulk(schema, rows, rules)
-  const planner = upsertRows(source, {
-    partitionName: options.partition,
-    onConflict: options.keys === 'new' ? 'error' : undefined,
-    hasReservedKeys: options.keys === 'reserved',
-  })
+  const planner: Planner = (_, table) =>
+    planUpsert(table, source, {
+      partitionName: options.partition,
+      onConflict: options.keys === 'new' ? 'error' : undefined,
+      hasReservedKeys: options.keys === 'reserved',
+    })
   const write: Action<OfTable, Duplicate | null> = async (call, target) => {
     await holdValues(call.lease, rows.count * rows.columns.length)
     let written: Table | undefined

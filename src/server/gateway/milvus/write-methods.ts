@@ -23,9 +23,9 @@ import { writeOnce } from '../../tables/commits/write-once.ts'
 import { NO_KEYS, sendAtomic } from '../../tables/frames/send-atomic.ts'
 import { type ShardWrite, stepOf, writeDirectly } from '../../tables/frames/shard-steps.ts'
 import { shardNumbers } from '../../tables/shards/shard-routing.ts'
-import { deleteRows } from '../../tables/statements/delete-rows.ts'
+import { planDelete } from '../../tables/statements/delete-rows.ts'
 import type { Planner } from '../../tables/statements/row-plan.ts'
-import { insertRows, type RowSource, upsertRows } from '../../tables/statements/write-rows.ts'
+import { planInsert, planUpsert, type RowSource } from '../../tables/statements/write-rows.ts'
 import { decodeOperations, type FieldOperationMessage, REPLACE } from './field-operations.ts'
 import { type Method, OK, schemaTimestamp } from './method.ts'
 import type { OfCollection } from './requests.ts'
@@ -46,10 +46,8 @@ type DeleteRequest = OfCollection & {
 }
 
 export const insert: Method<WriteRequest> = async (call, request) => {
-  const { time, keys } = await writeRows(
-    call,
-    request,
-    insertRows(rowsOf(request), { partitionName: request.partition_name }),
+  const { time, keys } = await writeRows(call, request, (_, table) =>
+    planInsert(table, rowsOf(request), { partitionName: request.partition_name }),
   )
   return { ...mutation(time, keys), insert_cnt: String(keys.length) }
 }
@@ -60,10 +58,8 @@ export const upsert: Method<
     readonly field_ops: readonly FieldOperationMessage[]
   }
 > = async (call, request) => {
-  const { time, keys } = await writeRows(
-    call,
-    request,
-    upsertRows(rowsOf(request), {
+  const { time, keys } = await writeRows(call, request, (_, table) =>
+    planUpsert(table, rowsOf(request), {
       partitionName: request.partition_name,
       isPartial: request.partial_update || request.field_ops.some(({ op }) => op !== REPLACE),
       operationsOn: (schema, rows) => decodeOperations(schema, request.field_ops, rows),
@@ -79,10 +75,10 @@ function rowsOf(request: WriteRequest): RowSource {
 
 /** The reply lists no keys, because clients treat a reply with keys as coming from an old server. */
 export const deleteEntities: Method<DeleteRequest> = async (call, request) => {
-  const { time, count } = await writeOnce(call, targetOf(request), (attempt, collection) =>
-    deleteRows(decodeFilter(request.expr, request.expr_template_values), {
+  const { time, count } = await writeOnce(call, targetOf(request), (_, table) =>
+    planDelete(table, decodeFilter(request.expr, request.expr_template_values), {
       partitionName: request.partition_name,
-    })(attempt, collection),
+    }),
   )
   return { ...mutation(time, null), delete_cnt: String(count) }
 }

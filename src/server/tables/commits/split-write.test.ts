@@ -33,9 +33,9 @@ import type { Call } from '../call/call.ts'
 import { CommitQueues, type CommitQueuesSources } from '../queue/commit-queues.ts'
 import { EarlySequences } from '../reader/early-sequences.ts'
 import type { ShardRouter } from '../shards/shard-router.ts'
-import { deleteRows } from '../statements/delete-rows.ts'
+import { planDelete } from '../statements/delete-rows.ts'
 import type { Planner } from '../statements/row-plan.ts'
-import { insertRows } from '../statements/write-rows.ts'
+import { planInsert } from '../statements/write-rows.ts'
 import { type Written, writeOnce } from './write-once.ts'
 
 const KEY = makeField(100, 'id', DataType.varChar, { isPrimaryKey: true })
@@ -224,19 +224,19 @@ async function insertNew(
       ),
     ],
   ])
-  const planner = insertRows(() => ({ count, columns }))
+  const planner: Planner = (_, one) => planInsert(one, () => ({ count, columns }))
   const { rows } = await writer(table([AUTO_KEY, NUMBER]), planner, { firstKey, requestId })
   return [...keysInBlock(rows ?? assert.fail('no rows'), AUTO_KEY)]
 }
 
 async function insert(writer: Writer, target: Table, rows: Rows): Promise<bigint> {
-  const planner = insertRows(() => rows)
+  const planner: Planner = (_, one) => planInsert(one, () => rows)
   return (await writer(target, planner)).time
 }
 
 async function remove(writer: Writer, target: Table, keys: Column): Promise<bigint> {
   const values = new Map([['ids', valuesOf(keys) as string[]]])
-  return (await writer(target, deleteRows({ expression: 'id in {ids}', values }))).time
+  return (await writer(target, (_, one) => planDelete(one, { expression: 'id in {ids}', values }))).time
 }
 
 /**

@@ -12,7 +12,7 @@ import type { RequestContent } from '../call/request-tags.ts'
 import { requireLoaded } from '../reads/read-rows.ts'
 import { blockOfKeys, routeRows, rowsInShard } from '../shards/shard-routing.ts'
 import type { PlannedShard } from '../store/shard-attempt.ts'
-import { mergeEffects, type Planner, type RowPlan } from './row-plan.ts'
+import { mergeEffects, type RowPlan } from './row-plan.ts'
 import {
   filterOfSelected,
   type RowsNamed,
@@ -21,8 +21,9 @@ import {
   selectionIn,
   selectRows,
 } from './select-rows.ts'
+import type { UpdateOptions } from './update-rows.ts'
 
-export type DeleteOptions = {
+export type DeleteOptions = UpdateOptions & {
   readonly partitionName?: string
   /**
    * How a delete by key counts the rows that it has really deleted. `afterwards` asks a view, but needs a command of its own.
@@ -31,50 +32,34 @@ export type DeleteOptions = {
    * By default, as in Milvus, every listed key counts, even without a row.
    */
   readonly counts?: 'afterwards' | 'byReading' | 'byTests' | undefined
-  /** Changes only this many of the matching rows, those with the lowest keys. */
-  readonly limit?: number | undefined
-  /** The fields to return, including the primary key. */
-  readonly returned?: readonly number[] | undefined
 }
 
-export function deleteRows(
+export function planDelete(
+  table: Table,
   given: RowsNamed,
   { partitionName = '', counts, returned, limit }: DeleteOptions = {},
-): Planner {
-  return (_call, table) => {
-    const selected = selectRows('a delete', table, given, limit)
-    const { named, route } = selected
-    const content = (): RequestContent => {
-      const { expression, values } = filterOfSelected(table, selected)
-      return { parameters: ['Delete', partitionName, expression, [...values]], rows: null }
-    }
-    // A view would also count the rows that a cascade deletes from the same table.
-    const isCountable = counts === undefined || (counts === 'afterwards' && referrersOf(table).length === 0)
-    if (
-      named !== null &&
-      partitionName === '' &&
-      returned === undefined &&
-      limit === undefined &&
-      isCountable
-    )
-      return {
-        content,
-        ...deleteKeys(table, blockOfKeys(table, named), counts !== undefined),
-      }
-    return {
-      shards: route.shards,
-      shardValues: route.shardValues,
-      content,
-      countsByReading: counts === 'byReading',
-      operationIn(attempt) {
-        const selection =
-          partitionName === ''
-            ? selectionIn(attempt, selected)
-            : inPartition(attempt, selected, partitionName)
-        return { kind: 'delete', draft: attempt.draft, selection, limit, returned }
-      },
-      summarize: (effects) => mergeEffects(table, effects),
-    }
+): RowPlan {
+  const selected = selectRows('a delete', table, given, limit)
+  const { named, route } = selected
+  const content = (): RequestContent => {
+    const { expression, values } = filterOfSelected(table, selected)
+    return { parameters: ['Delete', partitionName, expression, [...values]], rows: null }
+  }
+  // A view would also count the rows that a cascade deletes from the same table.
+  const isCountable = counts === undefined || (counts === 'afterwards' && referrersOf(table).length === 0)
+  if (named !== null && partitionName === '' && returned === undefined && limit === undefined && isCountable)
+    return { content, ...deleteKeys(table, blockOfKeys(table, named), counts !== undefined) }
+  return {
+    shards: route.shards,
+    shardValues: route.shardValues,
+    content,
+    countsByReading: counts === 'byReading',
+    operationIn(attempt) {
+      const selection =
+        partitionName === '' ? selectionIn(attempt, selected) : inPartition(attempt, selected, partitionName)
+      return { kind: 'delete', draft: attempt.draft, selection, limit, returned }
+    },
+    summarize: (effects) => mergeEffects(table, effects),
   }
 }
 

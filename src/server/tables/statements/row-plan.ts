@@ -56,7 +56,7 @@ export type SharedKeys = {
 
 /** A validated statement and its shards, which are the same in every attempt. */
 export type RowPlan = Route & {
-  /** What the request tag of a Milvus write covers. A statement that only the library sends has none. */
+  /** What the request tag of a Milvus write covers. */
   readonly content?: (() => RequestContent) | undefined
   /**
    * Set if applying the write twice would change its result. The gateway then tries to recognise a retry even without a

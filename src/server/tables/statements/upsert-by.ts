@@ -21,9 +21,9 @@ import { RequestError } from '../../../state/tables/refusals/request-error.ts'
 import { toSent } from '../../../state/tables/refusals/sent-refusal.ts'
 import type { RowBlock } from '../../../state/tables/values/row-block.ts'
 import { routeRows } from '../shards/shard-routing.ts'
-import type { Planner } from './row-plan.ts'
+import type { RowPlan } from './row-plan.ts'
 import { inRequestOrder } from './upsert-declared.ts'
-import { type InsertOptions, insertRows, type RowSource, upsertRows } from './write-rows.ts'
+import { type InsertOptions, planInsert, planUpsert, type RowSource } from './write-rows.ts'
 
 type Names = readonly string[]
 
@@ -41,57 +41,54 @@ export type UpsertByOptions = Pick<InsertOptions, 'firstKey' | 'returned'> & {
   readonly hasDate: (row: number, name: string) => boolean
 }
 
-export function upsertRowsBy(source: RowSource, options: UpsertByOptions): Planner {
+export function planUpsertBy(table: Table, source: RowSource, options: UpsertByOptions): RowPlan {
   const { given, generated, returned, update } = options
-  return (call, table) => {
-    const { schema, hasPartitionKey, partitions } = table
-    const names = options.isByKey ? keyFieldsOf(schema).map(({ name }) => name) : options.by
-    const fields = names.map(
-      (name) => fieldNamed(schema, name) ?? refuse(`by has '${name}', which is not a field of schema`),
-    )
-    const by = constraintOn(table, fields)
-    const id = idFieldOf(schema)
-    const hasIds = [names, ...given].some((list) => list.includes(id.name))
-    const plan = (hasIds ? upsertRows(source) : insertRows(source, options))(call, table)
-    const problem = worded`${TABLE} '${table.name}' has no unique constraint on (${names.join(', ')}), which by requires`
-    // Here generated IDs choose the shards, so every unique constraint includes the ID. `by` omits the ID, so it cannot
-    // name one.
-    if (plan.sharedKeys !== undefined) refuse(problem)
-    const block = plan.summarize([]).rows as RowBlock
-    if (by !== undefined) for (const row of versionsOf(block)) requireValues(row, fields)
-    const assigned = update ? [] : given.map((own, at) => assignedFields(schema, own, generated[at] ?? []))
-    const { byShard } = routeRows(table, block)
-    return {
-      ...plan,
-      content: undefined,
-      operationIn(shard, keys) {
-        const { draft, number } = shard
-        // The shard confirms the refusal, because an earlier attempt may have been applied before the constraint was dropped.
-        if (by === undefined) return { kind: 'reject', draft, ...toSent(problem) }
-        const put = plan.operationIn(shard, keys)
-        assert(put.kind === 'put', 'a write of whole rows is a put')
-        const { rows, partition, firstKey } = put
-        const positions = byShard[number]
-        return {
-          kind: 'upsertBy',
-          draft,
-          rows,
-          positions,
-          partition,
-          firstKey,
-          returned,
-          by,
-          truncated: truncatedFields(fields, options, positions),
-          keepsPartitions: !hasPartitionKey && partitions.length > 1,
-          assigned: itemsInShard(assigned, positions),
-          updates: update && itemsInShard(update, positions),
-        }
-      },
-      summarize: (effects) => ({
-        count: block.count,
-        rows: effects.every(({ rows }) => rows !== undefined) ? inRequestOrder(table, block, effects) : null,
-      }),
-    }
+  const { schema, hasPartitionKey, partitions } = table
+  const names = options.isByKey ? keyFieldsOf(schema).map(({ name }) => name) : options.by
+  const fields = names.map(
+    (name) => fieldNamed(schema, name) ?? refuse(`by has '${name}', which is not a field of schema`),
+  )
+  const by = constraintOn(table, fields)
+  const id = idFieldOf(schema)
+  const hasIds = [names, ...given].some((list) => list.includes(id.name))
+  const plan = hasIds ? planUpsert(table, source) : planInsert(table, source, options)
+  const problem = worded`${TABLE} '${table.name}' has no unique constraint on (${names.join(', ')}), which by requires`
+  // Here generated IDs choose the shards, so every unique constraint includes the ID. `by` omits the ID, so it cannot
+  // name one.
+  if (plan.sharedKeys !== undefined) refuse(problem)
+  const block = plan.summarize([]).rows as RowBlock
+  if (by !== undefined) for (const row of versionsOf(block)) requireValues(row, fields)
+  const assigned = update ? [] : given.map((own, at) => assignedFields(schema, own, generated[at] ?? []))
+  const { byShard } = routeRows(table, block)
+  return {
+    ...plan,
+    operationIn(shard, keys) {
+      const { draft, number } = shard
+      // The shard confirms the refusal, because an earlier attempt may have been applied before the constraint was dropped.
+      if (by === undefined) return { kind: 'reject', draft, ...toSent(problem) }
+      const put = plan.operationIn(shard, keys)
+      assert(put.kind === 'put', 'a write of whole rows is a put')
+      const { rows, partition, firstKey } = put
+      const positions = byShard[number]
+      return {
+        kind: 'upsertBy',
+        draft,
+        rows,
+        positions,
+        partition,
+        firstKey,
+        returned,
+        by,
+        truncated: truncatedFields(fields, options, positions),
+        keepsPartitions: !hasPartitionKey && partitions.length > 1,
+        assigned: itemsInShard(assigned, positions),
+        updates: update && itemsInShard(update, positions),
+      }
+    },
+    summarize: (effects) => ({
+      count: block.count,
+      rows: effects.every(({ rows }) => rows !== undefined) ? inRequestOrder(table, block, effects) : null,
+    }),
   }
 }
 

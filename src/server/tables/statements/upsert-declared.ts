@@ -11,38 +11,36 @@ import { declaredSchema, isKeyField } from '../../../state/tables/columns/shardi
 import type { Effect } from '../../../state/tables/executor/program.ts'
 import { type RowBlock, toBlock, toRows, withFields } from '../../../state/tables/values/row-block.ts'
 import { routeRows } from '../shards/shard-routing.ts'
-import type { Planner } from './row-plan.ts'
-import { type RowSource, upsertRows } from './write-rows.ts'
+import type { RowPlan } from './row-plan.ts'
+import { planUpsert, type RowSource } from './write-rows.ts'
 
 /** Plans an upsert of the fields in `names`. `returned` may also list fields whose stored values are kept. */
-export function upsertDeclared(
+export function planDeclaredUpsert(
+  table: Table,
   source: RowSource,
   names: readonly string[],
   returned: readonly number[] | undefined,
-): Planner {
-  return (call, table) => {
-    const schema = declaredSchema(table.schema)
-    const declared = new Set(names.map((name) => fieldNamed(schema, name)?.id))
-    const isReplaced = (field: Field): boolean => isKeyField(field) || declared.has(field.id)
-    const stored = storedSchema(schema).fields
-    const fields = stored.filter((field) => isReplaced(field) || field.isDynamic)
-    // Fill in the declared fields that the rows omit. The partial upsert would otherwise keep their stored values
-    // instead of clearing them.
-    const replaced: RowSource = (_, rules) =>
-      withFields(toBlock(source({ ...schema, fields }, { ...rules, isPartial: false })), fields)
-    const isPartial = !stored.every(isReplaced)
-    const plan = upsertRows(isPartial ? replaced : source, { isPartial, returned })(call, table)
-    const given = plan.summarize([]).rows as RowBlock
-    return {
-      ...plan,
-      content: undefined,
-      // While the write is under way, another handle may add a field and set it. The write is then planned again, and keeps that field too.
-      keepsNewFields: true,
-      summarize: (effects) => ({
-        count: given.count,
-        rows: returned === undefined ? given : inRequestOrder(table, given, effects),
-      }),
-    }
+): RowPlan {
+  const schema = declaredSchema(table.schema)
+  const declared = new Set(names.map((name) => fieldNamed(schema, name)?.id))
+  const isReplaced = (field: Field): boolean => isKeyField(field) || declared.has(field.id)
+  const stored = storedSchema(schema).fields
+  const fields = stored.filter((field) => isReplaced(field) || field.isDynamic)
+  // Fill in the declared fields that the rows omit. The partial upsert would otherwise keep their stored values
+  // instead of clearing them.
+  const replaced: RowSource = (_, rules) =>
+    withFields(toBlock(source({ ...schema, fields }, { ...rules, isPartial: false })), fields)
+  const isPartial = !stored.every(isReplaced)
+  const plan = planUpsert(table, isPartial ? replaced : source, { isPartial, returned })
+  const given = plan.summarize([]).rows as RowBlock
+  return {
+    ...plan,
+    // While the write is under way, another handle may add a field and set it. The write is then planned again, and keeps that field too.
+    keepsNewFields: true,
+    summarize: (effects) => ({
+      count: given.count,
+      rows: returned === undefined ? given : inRequestOrder(table, given, effects),
+    }),
   }
 }
 

@@ -41,7 +41,7 @@ import {
 } from '../shards/shard-routing.ts'
 import type { PlannedShard } from '../store/shard-attempt.ts'
 import { consecutiveIds, generableKeys, idsAsKeys } from './auto-ids.ts'
-import type { GeneratedKeys, Planner, RowPlan, StatementResult } from './row-plan.ts'
+import type { GeneratedKeys, RowPlan, StatementResult } from './row-plan.ts'
 
 /** Converts the caller's rows, and validates them against the schema and the rules. */
 export type RowSource = (schema: Schema, rules: WriteRules) => Rows | RowBlock
@@ -82,11 +82,7 @@ type Put = OperationOf<'put'>
 
 const NO_OPERATIONS: ArrayOperations = new Map()
 
-export function insertRows(source: RowSource, options: InsertOptions = {}): Planner {
-  return (_call, table) => planInsert(table, source, options)
-}
-
-function planInsert(table: Table, source: RowSource, options: InsertOptions): RowPlan {
+export function planInsert(table: Table, source: RowSource, options: InsertOptions = {}): RowPlan {
   const { schema, properties, shardCount } = table
   const { partitionName = '' } = options
   const autoId = isEnabled(properties, 'allow_insert_auto_id') ? 'allowed' : 'refused'
@@ -105,48 +101,46 @@ function planInsert(table: Table, source: RowSource, options: InsertOptions): Ro
     : withSharedKeys(insertion)
 }
 
-export function upsertRows(source: RowSource, options: UpsertOptions = {}): Planner {
+export function planUpsert(table: Table, source: RowSource, options: UpsertOptions = {}): RowPlan {
   const { partitionName = '', isPartial = false, operationsOn, returned } = options
-  return (_call, table) => {
-    const { schema, properties, partitions, hasPartitionKey, shardCount } = table
-    const rows = encodeGivenRows(source, schema, {
-      autoId: 'required',
-      isPartial,
-      timeZone: timeZoneOf(properties),
-    })
-    const arrays = [...(operationsOn?.(schema, toRows(schema, rows)) ?? NO_OPERATIONS)]
-    const partition = writtenPartition(table, partitionName)
-    const parameters = ['Upsert', partition, isPartial, ...arrays]
-    const isReserved = options.hasReservedKeys === true && !hasCompositeKey(schema)
-    const whole = withGivenKeys({ table, rows, partition, options, parameters }, isReserved)
-    if (!isPartial) return whole
-    const keepsPartitions = partitionName === '' && !hasPartitionKey && partitions.length > 1
-    // A partial upsert of all known fields could skip the read. It still reads if it can, so that it keeps a field that
-    // is added meanwhile.
-    const isComplete =
-      !keepsPartitions && arrays.length === 0 && keptFields(tableLayoutOf(table), rows.values).length === 0
-    if (isComplete && (table.loaded === null || (shardCount > 1 && shardKeyOf(schema) === null))) return whole
-    const route = routeRows(table, rows)
-    const operationIn: RowPlan['operationIn'] = ({ draft, number, table: current }) => {
-      requireLoaded(current)
-      const own = rowsInShard(route, rows, number)
-      const positions = route.byShard[number]
-      const merge = {
-        kind: 'merge',
-        draft,
-        rows: own,
-        positions,
-        partition,
-        keepsPartitions,
-        arrays,
-        returned,
-      } as const
-      return current.hasDroppedPartitions
-        ? { ...merge, livePartitions: tableLayoutOf(current).partitions }
-        : merge
-    }
-    return { ...whole, operationIn, infersTag: arrays.length > 0 }
+  const { schema, properties, partitions, hasPartitionKey, shardCount } = table
+  const rows = encodeGivenRows(source, schema, {
+    autoId: 'required',
+    isPartial,
+    timeZone: timeZoneOf(properties),
+  })
+  const arrays = [...(operationsOn?.(schema, toRows(schema, rows)) ?? NO_OPERATIONS)]
+  const partition = writtenPartition(table, partitionName)
+  const parameters = ['Upsert', partition, isPartial, ...arrays]
+  const isReserved = options.hasReservedKeys === true && !hasCompositeKey(schema)
+  const whole = withGivenKeys({ table, rows, partition, options, parameters }, isReserved)
+  if (!isPartial) return whole
+  const keepsPartitions = partitionName === '' && !hasPartitionKey && partitions.length > 1
+  // A partial upsert of all known fields could skip the read. It still reads if it can, so that it keeps a field that
+  // is added meanwhile.
+  const isComplete =
+    !keepsPartitions && arrays.length === 0 && keptFields(tableLayoutOf(table), rows.values).length === 0
+  if (isComplete && (table.loaded === null || (shardCount > 1 && shardKeyOf(schema) === null))) return whole
+  const route = routeRows(table, rows)
+  const operationIn: RowPlan['operationIn'] = ({ draft, number, table: current }) => {
+    requireLoaded(current)
+    const own = rowsInShard(route, rows, number)
+    const positions = route.byShard[number]
+    const merge = {
+      kind: 'merge',
+      draft,
+      rows: own,
+      positions,
+      partition,
+      keepsPartitions,
+      arrays,
+      returned,
+    } as const
+    return current.hasDroppedPartitions
+      ? { ...merge, livePartitions: tableLayoutOf(current).partitions }
+      : merge
   }
+  return { ...whole, operationIn, infersTag: arrays.length > 0 }
 }
 
 /** Validates the caller's rows, and adds the composite keys of a sharded table. */
