@@ -25,6 +25,7 @@ const SLOW_MS = 1_000
 const SLOW_ABANDONED_MS = 250
 const LISTED_MAX = 200
 
+type StartedCall = Caller & { readonly startedMs: number }
 type Slice = { readonly endMs: number; readonly totals: CallTotals }
 
 /** A call of a procedure that has run. It counts for the first table that the procedure declares. */
@@ -55,14 +56,8 @@ export class Activity {
   }
 
   /** The caller must pass the call to `end`. */
-  begin(method: string, { principal, origin }: Caller, table: Table | null): TrackedCall {
-    const call = new TrackedCall(
-      ++this.#lastId,
-      method,
-      { principal, origin },
-      table,
-      this.#clock.monotonicMs(),
-    )
+  begin(method: string, { principal, origin, startedMs }: StartedCall, table: Table | null): TrackedCall {
+    const call = new TrackedCall(++this.#lastId, method, { principal, origin }, table, startedMs)
     this.#running.set(call.id, call)
     return call
   }
@@ -97,14 +92,14 @@ export class Activity {
   }
 
   /** Lists a frame of procedure calls as running, under the name of the first. It counts as a call only if it fails as a whole. */
-  watchProcedure(caller: Caller, name: string, table: Table | null, outcome: Promise<unknown>): void {
+  watchProcedure(caller: StartedCall, name: string, table: Table | null, outcome: Promise<unknown>): void {
     const call = Object.assign(this.begin('procedure', caller, table), { filter: shapeNamed(name) })
     void outcome
       .finally(() => this.#running.delete(call.id))
       .catch((error: unknown) => this.record(call, this.#clock.monotonicMs(), { error }))
   }
 
-  recordProcedure(caller: Caller & { readonly startedMs: number }, ended: EndedCall): void {
+  recordProcedure(caller: StartedCall, ended: EndedCall): void {
     const call = new TrackedCall(0, 'procedure', caller, ended.table, caller.startedMs)
     call.filter = shapeNamed(ended.name)
     call.shards = 1 << ended.shard

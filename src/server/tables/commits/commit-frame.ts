@@ -104,8 +104,12 @@ class Committer {
   readonly #kind: Frame['kind']
   /** The commands of all members, in their order. */
   readonly #commands: readonly KeyCommand[]
-  readonly #writes: boolean
-  readonly #hasChecks: boolean
+  /**
+   * A frame without keys has only its receipts. The session of a commit without keys is in the slot of its first shard, and a
+   * retry misses it if the table's name now refers to another table. The same holds for a commit with jobs, if this attempt
+   * or an earlier one finds its table sharded.
+   */
+  readonly #needsReceipt: boolean
   /** Whether the outcome belongs in a session. All nodes must agree on that, so it depends only on the request. */
   readonly #usesSession: boolean
   #tag: DedupTag | null
@@ -122,23 +126,13 @@ class Committer {
     this.#call = call
     this.request = request
     this.#kind = loneWriteOf(members) ? 'write' : members[0]?.kind === 'commit' ? 'ordered' : 'unordered'
-    this.#commands = validCommandsOf(members)
-    this.#writes = members.some(writesRows)
-    this.#hasChecks = members.some(({ checks }) => checks.length > 0)
-    this.#usesSession = this.#kind === 'ordered' || this.#commands.length > 0 || this.#hasChecks
+    const commands = (this.#commands = validCommandsOf(members))
+    const hasChecks = members.some(({ checks }) => checks.length > 0)
+    this.#needsReceipt =
+      !hasChecks && (commands.length === 0 ? members.some(writesRows) : commands.some(isJobCommand))
+    this.#usesSession = this.#kind === 'ordered' || commands.length > 0 || hasChecks
     this.#tag = tag
-    if (tag !== null || call.requestId !== undefined) this.#takeReceipt()
-  }
-
-  /**
-   * A frame without keys has only its receipts. The session of a commit without keys is in the slot of its first shard, and a
-   * retry misses it if the table's name now refers to another table. The same holds for a commit with jobs, if this attempt
-   * or an earlier one finds its table sharded.
-   */
-  #takeReceipt(): void {
-    const commands = this.#commands
-    const isNeeded = !this.#hasChecks && (commands.length === 0 ? this.#writes : commands.some(isJobCommand))
-    if (isNeeded) this.#receipt ??= changeReceipt(this.#call)
+    if (this.#needsReceipt && (tag ?? call.requestId) !== undefined) this.#receipt = changeReceipt(call)
   }
 
   end(): void {
@@ -213,12 +207,12 @@ class Committer {
     const commands = this.#commands
     const { request, sending } = this
     const isEncoded = request.decode !== undefined
-    if (this.#kind !== 'write') this.#checkMembers(statements)
+    this.#checkMembers(statements)
     const deferred = deferredCommands(request.members, statements, commands)
     const { assumed } = request
     const mustSplit =
       request.mustSplit === true ||
-      statements.some((own) => own.some(mustRunAlone)) ||
+      (!isEncoded && statements.some((own) => own.some(mustRunAlone))) ||
       (this.#kind === 'ordered' && request.members.length > 1 && breaksCallOrder(commands, deferred)) ||
       (assumed !== undefined && !isDeepStrictEqual(assumed, placementOf(call, statements.flat())))
     const members =
@@ -228,14 +222,7 @@ class Committer {
             unplannedMember(attempts, one, statements[at] as PlannedStatement[]),
           )
         : await planMembers(attempts, request.members, statements))
-    if (this.#kind === 'write' && call.tracked !== undefined)
-      trackWrite(
-        call.tracked,
-        statements[0]?.[0] as PlannedStatement,
-        members[0] as FrameMember,
-        request.decode,
-        0,
-      )
+    if (this.#kind === 'write' && call.tracked) trackWrite(call.tracked, request, statements, members, 0)
     const jobs =
       deferred.length === 0 || mustSplit
         ? []
@@ -273,6 +260,7 @@ class Committer {
 
   /** Throws if a member spans tenants, and records what the members use. */
   #checkMembers(statements: readonly (readonly PlannedStatement[])[]): void {
+    if (this.#kind === 'write') return
     const { members } = this.request
     members.forEach((member, at) => {
       if (!this.#isObserved) observeCommit(this.#call, member, statements[at] as PlannedStatement[])
@@ -293,7 +281,7 @@ class Committer {
     const first = attempts.all[0]
     // The gateway may have to send a forwarded frame again, even if its client never does.
     if (first !== undefined && this.#tag === null && queues.forwards(first.shard)) {
-      this.#takeReceipt()
+      if (this.#needsReceipt) this.#receipt ??= changeReceipt(this.#call)
       if (this.#usesSession && queues.session.hasCapacity) this.#tag = queues.session.open()
     }
     // A retry must get the replies of the frame's key commands. Their session stores those replies, but a receipt does not, and a

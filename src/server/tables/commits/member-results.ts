@@ -149,13 +149,14 @@ function refuseDropped(): never {
 /** The commits and transactions count as the frame's call, and so does a single write that is alone. Any other counts as a call of its own. */
 function account(
   call: Call,
-  { members, decode }: CommitRequest,
+  request: CommitRequest,
   { frame, statements, attempts }: EndedFrame,
   outcomes: readonly RecordedOutcome[],
   results: readonly MemberResult[],
   activity: Activity | null,
 ): void {
   const { tracked } = call
+  const { members, decode } = request
   for (let at = 0; at < members.length; at++) {
     const { kind } = members[at] as MemberRequest
     const outcome = outcomes[at] as RecordedOutcome
@@ -168,7 +169,7 @@ function account(
     else if (planned !== undefined && result.kind !== 'again') {
       const own = frame?.kind === 'write' ? tracked : undefined
       const write = own ?? new TrackedCall(0, planned.request.method, call, planned.table, call.startedMs)
-      if (own === undefined) trackWrite(write, planned, frame?.members[at] as FrameMember, decode, at)
+      if (own === undefined) trackWrite(write, request, statements, (frame as Frame).members, at)
       if (decode !== undefined && result.kind === 'committed')
         write.onAnswered(planned.table, { shapeKey: result.outputs[1] as string, count: 0, rowsExamined: 0 })
       write.onExamined(attempts, examined)
@@ -181,14 +182,15 @@ function account(
 /** Tells the activity report the shards and the shape of the single write at position `at`. It decodes an encoded one only on demand. */
 export function trackWrite(
   write: TrackedCall,
-  { call, table, shards }: PlannedStatement,
-  member: FrameMember,
-  decode: CommitRequest['decode'],
+  { decode }: CommitRequest,
+  statements: EndedFrame['statements'],
+  members: readonly FrameMember[],
   at: number,
 ): void {
+  const { call, table, shards } = (statements[at] as PlannedStatement[])[0] as PlannedStatement
   if (decode === undefined) {
     write.onWrite(table, shards)
-    return write.onProgram([], member)
+    return write.onProgram([], members[at] as FrameMember)
   }
   const number = shards[0] as number
   write.onForwarded(table, number, () => {

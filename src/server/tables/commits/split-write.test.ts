@@ -17,7 +17,7 @@ import type { ByteString } from '../../../base/bytes.ts'
 import { storageError } from '../../../base/errors/errors.ts'
 import { makeGroupId } from '../../../base/ids.ts'
 import { MEMORY_COSTS, UNLIMITED_LEASES } from '../../../base/memory-lease.ts'
-import { NO_TABLES, type Table } from '../../../state/tables/catalog/tables.ts'
+import { NO_TABLES, type Table, type Tables } from '../../../state/tables/catalog/tables.ts'
 import type { Column, Rows } from '../../../state/tables/columns/column.ts'
 import {
   decodeStoredBatch,
@@ -43,6 +43,7 @@ const AUTO_KEY = { ...KEY, isAutoId: true }
 const NUMBER = makeField(101, 'n', DataType.int32)
 const TENANT = makeField(101, 'tenant', DataType.int32, { isPartitionKey: true })
 const SHARDS = 3
+const OUTDATED_REPLY = 'o'
 const PARTITIONS = [11, 12, 13, 14]
 
 test("a row and its deletion go to the same shard, and a tenant's rows to one partition", async () => {
@@ -88,9 +89,37 @@ test('an insert fails if its collection is dropped after it was planned', async 
   const shard = shardId({ collection: target.id, number: 1 })
   assert.equal(parseHeadReply(ask(shard, [ShardStep.head]))?.rows, rowsIn(rows, ask, target))
   ask(shard, [ShardStep.drop, '100'])
-  const late = writerOn({ ask: async (id, args) => ask(id, args) }, { isDropped: true })
+  const late = writerOn({ ask: async (id, args) => ask(id, args) }, { later: [] })
   await assert.rejects(insert(late, target, rows), { kind: 'collectionNotFound' })
   assert.equal(parseHeadReply(ask(shard, [ShardStep.head])), null)
+})
+
+test('a write follows a moved name only while no shard has applied its part', async () => {
+  const target = table([KEY])
+  const later = [
+    { ...target, name: 'renamed' },
+    { ...target, id: 6 },
+  ]
+  const ids = Array.from({ length: 30 }, (_, at) => `row ${at}`)
+  const rows: Rows = { count: ids.length, columns: new Map([[KEY.id, makeColumn(KEY, ids)]]) }
+  for (const [refusals, id] of [
+    [1, 5],
+    [SHARDS, 6],
+  ] as const) {
+    const { ask } = createShards()
+    const written: ByteString[] = []
+    let asked = 0
+    const askOrRefuse = async (shard: ByteString, args: readonly ByteString[]): Promise<ByteString> => {
+      if (asked++ < refusals) return OUTDATED_REPLY
+      written.push(shard)
+      return ask(shard, args)
+    }
+    await insert(writerOn({ ask: askOrRefuse }, { later }), target, rows)
+    assert.deepEqual(
+      written.toSorted(byText),
+      [0, 1, 2].map((number) => shardId({ collection: id, number })),
+    )
+  }
 })
 
 test('a multi-shard write waits for every shard, and counts as refused only if all refuse', async () => {
@@ -241,9 +270,9 @@ async function remove(writer: Writer, target: Table, keys: Column): Promise<bigi
 
 /**
  * A gateway with real commit queues. Each shard is in a Raft group of its own, and answers through `ask`.
- * With `isDropped`, only the first read of the catalog finds the table.
+ * `later` has the tables that each read of the catalog finds after the first.
  */
-function writerOn({ ask }: Pick<ShardRouter, 'ask'>, { isDropped = false } = {}): Writer {
+function writerOn({ ask }: Pick<ShardRouter, 'ask'>, { later }: { later?: readonly Table[] } = {}): Writer {
   const clock = createSimClock(createScheduler())
   // No test runs the scheduler.
   clock.endOfTurn = (run) => void Promise.resolve().then(run)
@@ -256,14 +285,20 @@ function writerOn({ ask }: Pick<ShardRouter, 'ask'>, { isDropped = false } = {})
     hasPeers: false,
   }
   return (target, planner, { firstKey, requestId } = {}) => {
-    const known = { ...NO_TABLES, collections: [target] }
+    let known: Tables = { ...NO_TABLES, collections: [target] }
     let reads = 0
-    const read = async () => (isDropped && reads++ > 0 ? NO_TABLES : known)
+    const read = async () => (later && reads++ > 0 ? (known = { ...NO_TABLES, collections: later }) : known)
     const parts = {
       clock,
       router,
       random: createSimRandom(1),
-      catalog: { known, read, allocateIds: async () => firstKey },
+      catalog: {
+        get known() {
+          return known
+        },
+        read,
+        allocateIds: async () => firstKey,
+      },
       feeds: { feedOf: () => null },
       clusterVersion: () => 1,
       workingMemory: UNLIMITED_LEASES,

@@ -83,16 +83,6 @@ export async function findReceipt(
   return null
 }
 
-/** As `findReceipt`, but records `note` as the outcome of a new request, so that no delayed attempt of it can apply. */
-function recordReceipt(
-  router: Router,
-  shard: ByteString,
-  tag: RequestTag,
-  note: ByteString,
-): Promise<Receipt | null> {
-  return earlierReceipt(router, shard, { request: { ...tag, result: 0 }, note })
-}
-
 /**
  * Records `note` as the outcome of a frame that has written nothing. Returns the receipts of an earlier attempt instead, if one was
  * applied. The receipt in the first shard is lost if its table has been dropped and created again since. So if that table is new, this
@@ -115,7 +105,9 @@ export async function recordOutcome(
   const older = isNew ? others.filter((one) => serialOf(idOf(one)) < serialOf(idOf(first))) : []
   const found = await Promise.all(older.map(({ shard, receipts }) => findReceipt(router, shard, receipts)))
   const isApplied = found.some((receipt) => receipt !== null)
-  const receipts = isApplied ? found : [await recordReceipt(router, first.shard, tag, note)]
+  // A new request stores its receipt here, so that no delayed attempt of it can apply.
+  const guards = { request: { ...tag, result: 0 }, note }
+  const receipts = isApplied ? found : [await earlierReceipt(router, first.shard, guards)]
   return receipts.filter((receipt) => receipt !== null)
 }
 

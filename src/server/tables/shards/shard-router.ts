@@ -152,14 +152,15 @@ export class ShardRouter {
     wasTagged: boolean,
   ): Promise<Sent> {
     const { clock } = this.#world
-    const untilMs = clock.monotonicMs() + TIMEOUT_MS
+    let untilMs: number | undefined
+    const isLate = (): boolean => clock.monotonicMs() >= (untilMs ??= clock.monotonicMs() + TIMEOUT_MS)
     let command = first
     let isTagged = wasTagged
     let named: GroupId | null = null
     for (;;) {
       const group = named ?? this.#ownerOf(slots)
       // A node can learn of the cluster's first sharded table before it learns the owners of the buckets.
-      if (group === null && slots.some(isBucketSlot) && clock.monotonicMs() < untilMs) {
+      if (group === null && slots.some(isBucketSlot) && !isLate()) {
         await sleep(clock, PAUSE_MS)
         continue
       }
@@ -171,7 +172,7 @@ export class ShardRouter {
         command = tagged
         isTagged = true
       }
-      if (clock.monotonicMs() >= untilMs) throw this.#giveUp(command, isTagged, 'slotMoving')
+      if (isLate()) throw this.#giveUp(command, isTagged, 'slotMoving')
       // During the handover each group redirects to the other, so follow only one redirect in a row.
       named = named === null ? peerOfRefusal(reply) : null
       await sleep(clock, PAUSE_MS)
