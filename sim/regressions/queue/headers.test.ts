@@ -118,6 +118,11 @@ scenario('the gateway checks the privileges of a header', async ({ send, values 
   assert.equal(await send('change', encodeIfPlain(update('own')), ['own', UPDATE]), 1)
 })
 
+scenario('a single write of no rows needs the privilege of its method', async ({ send }) => {
+  assert.deepEqual(await send('change', ['Insert', 'inbox', []]), [])
+  assert.equal(await send('change', ['Insert', 'own', []]), 'PermissionDenied')
+})
+
 scenario('a statement on a table that the header omits is denied', async ({ send, values }) => {
   const header = ['own', UPDATE]
   const results = [
