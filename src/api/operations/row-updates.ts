@@ -7,14 +7,14 @@ import type { Table } from '../../state/tables/catalog/tables.ts'
 import type { Field } from '../../state/tables/columns/schema.ts'
 import { isKeyField, withoutKeyFields } from '../../state/tables/columns/sharding.ts'
 import { type Amount, resolveIncrement } from '../../state/tables/executor/increments.ts'
-import type { Assignment } from '../../state/tables/executor/program.ts'
+import type { Assignment, FieldIncrement } from '../../state/tables/executor/program.ts'
 import { tableLayoutOf } from '../../state/tables/executor/table.ts'
 import { timeZoneOf } from '../../state/tables/request/property-values.ts'
 import { type Cell, cellAt } from '../../state/tables/values/cells.ts'
 import { toBlock } from '../../state/tables/values/row-block.ts'
 import type { Row } from '../api.ts'
 import { invalidArgument, isPlainObject } from '../arguments.ts'
-import { rowSource } from './row-encoding.ts'
+import { commonChanges, rowSource } from './row-encoding.ts'
 
 export type RowUpdate = {
   readonly changes: Row
@@ -29,13 +29,31 @@ export function resolveAssignment(
   required: readonly string[] | undefined,
   keepsKey: (key: Field, value: unknown) => boolean,
 ): Assignment {
-  const { schema, properties } = table
+  const { schema } = table
   if (!isPlainObject(changes)) throw invalidArgument(`${what} takes an object with the new values`)
-  if (
-    !Array.isArray(increments) ||
-    !increments.every((one) => Array.isArray(one) && typeof one[0] === 'string')
-  )
+  if (!Array.isArray(increments as unknown) || !increments.every(isNamedPair))
     throw invalidArgument('increments must be pairs of a field and an amount')
+  // The array has a slot for every field. Each row keeps a copy, which would overallocate if it had to grow.
+  const cells =
+    commonChanges(schema, changes, tableLayoutOf(table).bySlot.length) ??
+    checkedChanges(what, table, changes, required, keepsKey)
+  const amounts: FieldIncrement[] = []
+  for (const { 0: name, 1: by } of increments) amounts.push(resolveIncrement(schema, name, by))
+  return { changes: cells, increments: amounts }
+}
+
+function isNamedPair(value: unknown): boolean {
+  return Array.isArray(value) && typeof value[0] === 'string'
+}
+
+function checkedChanges(
+  what: string,
+  table: Table,
+  changes: Row,
+  required: readonly string[] | undefined,
+  keepsKey: (key: Field, value: unknown) => boolean,
+): Assignment['changes'] {
+  const { schema, properties } = table
   const keys = schema.fields.filter((field) => isKeyField(field) && changes[field.name] !== undefined)
   for (const key of keys)
     if (!keepsKey(key, changes[key.name]))
@@ -49,16 +67,12 @@ export function resolveAssignment(
   const rules = { autoId: 'refused', isPartial: true, timeZone: timeZoneOf(properties) } as const
   const { values } = toBlock(rowSource([others], required)(withoutKeyFields(schema), rules))
   const { bySlot } = tableLayoutOf(table)
-  // The array has a slot for every field. Each row keeps a copy, which would overallocate if it had to grow.
   const cells = new Array<Cell | undefined>(bySlot.length)
   for (let slot = 0; slot < values.length; slot++) {
     const given = values[slot]
     if (given !== undefined) cells[slot] = cellAt(bySlot[slot] as Field, given, 0)
   }
-  return {
-    changes: cells,
-    increments: increments.map(({ 0: name, 1: by }) => resolveIncrement(schema, name, by)),
-  }
+  return cells
 }
 
 /** Validates the updates of an upsert, whether or not their rows exist. An update may repeat the key of its own row. */

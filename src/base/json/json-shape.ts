@@ -57,5 +57,10 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
 }
 
 export function isPlainObject(value: unknown): value is Record<string, unknown> {
-  return Object.prototype.toString.call(value) === '[object Object]'
+  if (!isObject(value)) return false
+  // The tag also accepts instances of classes and objects of other realms, but takes several times as long.
+  return (
+    Object.getPrototypeOf(value) === Object.prototype ||
+    Object.prototype.toString.call(value) === '[object Object]'
+  )
 }

@@ -48,11 +48,14 @@ export function createRowDecoder(
   return (row, selected) => {
     if (strictFields !== null && (selected === undefined || !wholeKeys.has(selected)))
       for (const name in row) if (!declared.has(name)) Reflect.deleteProperty(row, name)
+    const isWhole = selected === undefined || selected.includes('*')
     for (const field of fields) {
       const { name } = field
-      if (selected !== undefined && !selected.includes(name) && !selected.includes('*')) continue
+      if (!isWhole && !selected.includes(name)) continue
       const found = row[name]
-      const stored = Object.hasOwn(row, name) ? found : null
+      // No object inherits a primitive value.
+      const stored =
+        typeof found === 'number' || typeof found === 'string' || Object.hasOwn(row, name) ? found : null
       const value =
         stored === null
           ? field.isOptional || (found === null && follower?.acceptsNull(name))

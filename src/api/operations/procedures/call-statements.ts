@@ -95,12 +95,14 @@ export class CallStatements {
 
   #operationsOf(table: Table, plan: RowPlan): RowOperation[] {
     const shared = plan.sharedKeys && this.#generateKeys(table, plan.sharedKeys.count)
-    return plan.shards.map((number) => {
+    const operations: RowOperation[] = []
+    for (const number of plan.shards) {
       const firstKey = plan.countNewKeys ? this.#generateKeys(table, plan.countNewKeys(number)) : shared
       // The shard does not compare the generated keys with those that a call of the same command has chosen, so the executor must.
       const keys = firstKey === undefined ? undefined : { firstKey, onTakenKey: 'replan' as const }
-      return plan.operationIn({ table, number, draft: this.#draftOf(table, number) }, keys)
-    })
+      operations.push(plan.operationIn({ table, number, draft: this.#draftOf(table, number) }, keys))
+    }
+    return operations
   }
 
   #generateKeys(table: Table, count: number): number {

@@ -104,6 +104,7 @@ function checkIds(schema: Schema, ids: readonly Id[]): void {
     )
 }
 
+const isExactId = (id: unknown): boolean => typeof id === 'string' || isInt64(id)
 const isNotText = (id: unknown): boolean => typeof id !== 'string' && !isDate(id)
 const isNotNumber = (id: unknown): boolean => typeof id !== 'bigint' && !Number.isFinite(id)
 
@@ -113,9 +114,7 @@ export function selectionOf(what: string, schema: Schema, rows: readonly RowKey[
     const ids = storedIds(schema, rows)
     refuseIllFormedIds(ids)
     // The request tag covers any other ID as it was given.
-    return ids.every((id) => typeof id === 'string' || isInt64(id))
-      ? keysOfIds(schema, ids)
-      : bindValues(byIds(schema, ids))
+    return ids.every(isExactId) ? keysOfIds(schema, ids) : bindValues(byIds(schema, ids))
   }
   checkOptions(what, rows, FILTER_OPTIONS)
   const filter = filterOf(schema, rows as MatchingData)

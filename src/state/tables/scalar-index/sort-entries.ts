@@ -163,9 +163,12 @@ export function* mergeEntries(
   if (older.length === 0) return newer
   const merged = new Uint32Array(older.length + newer.length)
   let from = 0
+  let entry = 0
+  const isBefore = (other: number): boolean => compareEntries(columns, 0, other, entry) <= 0
   for (let at = 0; at < newer.length; at++) {
-    const entry = newer[at] as number
-    const to = gallop(older, from, (other) => compareEntries(columns, 0, other, entry) <= 0)
+    entry = newer[at] as number
+    // New entries often come in runs of equal or adjacent keys, which one comparison each can place.
+    const to = from < older.length && isBefore(older[from] as number) ? gallop(older, from, isBefore) : from
     if (to > from) merged.set(older.subarray(from, to), from + at)
     merged[to + at] = entry
     from = to
