@@ -48,6 +48,8 @@ export type GroupHooks = {
   readonly isSpilling: () => boolean
   /** Schedules a run of the Raft core, which may have output to process. */
   readonly schedule: () => void
+  /** The Raft core has learned that a Ready is durable. */
+  readonly onProgress: () => void
   readonly onApplied: (index: LogIndex) => void
   /** A snapshot has replaced the state. */
   readonly onInstalled: () => void

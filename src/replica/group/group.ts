@@ -150,6 +150,7 @@ export class Group<Command, Reply> {
       isFit: () => this.#isFit,
       isSpilling: () => this.#isSpilling,
       schedule: () => this.schedule(),
+      onProgress: () => this.#onProgress(),
       onApplied: (index) => this.#onApplied(index),
       onInstalled: () => this.#callbacks.onApplied(),
       onFlushed: () => this.#onFlushed(),
@@ -649,8 +650,14 @@ export class Group<Command, Reply> {
     this.raft.applied(index)
     this.#parts.reader.runGranted()
     this.#callbacks.onApplied()
-    // Most entries are applied inside the pump, which then takes the next Ready itself. Only the proposals and the appends that it has
-    // held back need another.
+    this.#onProgress()
+  }
+
+  /**
+   * Most Readys are completed inside the pump, which then takes the next one itself. Another pump is needed only for the proposals or
+   * the appends that it has held back.
+   */
+  #onProgress(): void {
     if (!this.#isCarryingOut || !this.isLeader || this.#parts.proposer.pendingCommands > 0) this.schedule()
   }
 

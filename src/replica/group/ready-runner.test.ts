@@ -55,6 +55,7 @@ function beginInstall(): {
     isStopped: () => false,
     isRunning: () => true,
     schedule: ignore,
+    onProgress: ignore,
     onInstalled: ignore,
     onError: (what) => assert.fail(what),
   }).run()

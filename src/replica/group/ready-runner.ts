@@ -42,6 +42,8 @@ export type ReadyRunnerCallbacks = {
   readonly isRunning: () => boolean
   /** The Raft core has new input, so it may have more output. */
   readonly schedule: () => void
+  /** As `schedule`, after a Ready has become durable. That may happen during `run`. */
+  readonly onProgress: () => void
   /** A snapshot has replaced the state. */
   readonly onInstalled: () => void
   readonly onError: (what: string, error: unknown, hasStopped: boolean) => void
@@ -113,7 +115,7 @@ export class ReadyRunner<Command, Reply> {
       if (ready.snapshot !== null) this.#store.confirmInstall(ready.snapshot.position.index)
       this.#raft.persisted(ready.number)
       this.#send(ready.messagesAfterPersist)
-      this.#callbacks.schedule()
+      this.#callbacks.onProgress()
     })
   }
 
