@@ -79,6 +79,11 @@ export class IndexKeys {
     return this.#offsets === null ? entry * NUMBER_BYTES : (this.#offsets[entry] as number)
   }
 
+  /** The length of every key, or null if the keys differ in length or can be null. */
+  get fixedLength(): number | null {
+    return this.#offsets === null && this.#validity === null ? NUMBER_BYTES : null
+  }
+
   isNull(entry: number): boolean {
     return !hasValue(this.#validity, entry)
   }

@@ -29,8 +29,7 @@ const long = new BigInt64Array(words.buffer)
 
 export function writeLong(value: bigint, bytes: Uint8Array, at: number): void {
   long[0] = value
-  writeWord((words[1] as number) ^ SIGN, bytes, at)
-  writeWord(words[0] as number, bytes, at + 4)
+  writeWords((words[1] as number) ^ SIGN, words[0] as number, bytes, at)
 }
 
 export function writeDouble(value: number, bytes: Uint8Array, at: number): void {
@@ -38,13 +37,12 @@ export function writeDouble(value: number, bytes: Uint8Array, at: number): void 
   double[0] = value + 0
   // Invert a negative number, because its bits grow with its magnitude.
   const mask = (words[1] as number) >> 31
-  writeWord((words[1] as number) ^ (mask | SIGN), bytes, at)
-  writeWord((words[0] as number) ^ mask, bytes, at + 4)
+  writeWords((words[1] as number) ^ (mask | SIGN), (words[0] as number) ^ mask, bytes, at)
 }
 
-function writeWord(word: number, bytes: Uint8Array, at: number): void {
-  bytes[at] = word >>> 24
-  bytes[at + 1] = word >>> 16
-  bytes[at + 2] = word >>> 8
-  bytes[at + 3] = word
+function writeWords(high: number, low: number, bytes: Uint8Array, at: number): void {
+  for (let byte = 0; byte < 4; byte++) {
+    bytes[at + byte] = high >>> (24 - 8 * byte)
+    bytes[at + 4 + byte] = low >>> (24 - 8 * byte)
+  }
 }

@@ -75,14 +75,14 @@ class RadixSort {
   /** The number of leading bytes, up to `lengthMax`, that the entries in [from, to) share with the part's first. */
   #commonLength(part: Part, from: number, to: number, lengthMax: number): number {
     const keys = this.#keys
-    const { bytes } = keys
+    const { bytes, fixedLength } = keys
     const first = keys.startOf(this.#entries[part.from] as number)
     let length = lengthMax
     // Start at the far end, where keys that arrive in order differ most.
     for (let at = to - 1; at >= from && length > part.depth; at--) {
       const entry = this.#entries[at] as number
-      const start = keys.startOf(entry)
-      const shared = Math.min(length, keys.lengthOf(entry))
+      const start = fixedLength === null ? keys.startOf(entry) : entry * fixedLength
+      const shared = Math.min(length, fixedLength ?? keys.lengthOf(entry))
       length = part.depth
       while (length < shared && bytes[start + length] === bytes[first + length]) length++
     }
@@ -91,11 +91,12 @@ class RadixSort {
 
   #count(from: number, to: number, depth: number): void {
     const keys = this.#keys
+    const { bytes, fixedLength } = keys
     for (let at = from; at < to; at++) {
       const entry = this.#entries[at] as number
-      const position = keys.startOf(entry) + depth
-      const left = keys.lengthOf(entry) - depth
-      const bucket = left > 0 ? FIRST_BYTE_BUCKET + (keys.bytes[position] as number) : left + 1
+      const position = (fixedLength === null ? keys.startOf(entry) : entry * fixedLength) + depth
+      const left = (fixedLength ?? keys.lengthOf(entry)) - depth
+      const bucket = left > 0 ? FIRST_BYTE_BUCKET + (bytes[position] as number) : left + 1
       this.#buckets[at] = bucket
       this.#counts[bucket] = (this.#counts[bucket] as number) + 1
       this.#lowest = Math.min(this.#lowest, bucket)

@@ -288,7 +288,8 @@ export class Encoder {
       const position = this.#names?.get(name)
       if (position === undefined) this.#string(name)
       else {
-        this.#tag(Tag.listedName, 1)
+        if (this.at + 2 > this.#end) this.#grow(2)
+        this.bytes[this.at++] = Tag.listedName
         this.bytes[this.at++] = position
       }
       this.value(member, depth)
@@ -475,7 +476,16 @@ export class Decoder {
     // Each name costs as much as a value. The check at the first value covers them.
     this.#budget -= count
     const object: Record<string, unknown> = {}
-    for (let left = count; left > 0; left--) setMember(object, this.#name(), this.value(depth))
+    const bytes = this.#bytes
+    for (let left = count; left > 0; left--) {
+      // No listed name is `__proto__`. The value's check of the bounds covers the two bytes of the name.
+      const listed = bytes[this.at] === Tag.listedName ? this.#names[bytes[this.at + 1] as number] : undefined
+      if (listed === undefined) setMember(object, this.#name(), this.value(depth))
+      else {
+        this.at += 2
+        object[listed] = this.value(depth)
+      }
+    }
     return object
   }
 
