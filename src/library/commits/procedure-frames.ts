@@ -7,79 +7,48 @@
 
 import { MEMBER_BYTES_MAX } from '../../api/encoded-members.ts'
 import { FRAME_MEMBERS_MAX } from '../../api/write-arguments.ts'
-import type { Timer } from '../../env/clock.ts'
 import type { ProcedureCall } from '../../state/tables/executor/procedure-calls.ts'
 import { withSignal } from '../abortable.ts'
-import { afterTick } from '../after-tick.ts'
-import type { Waiting } from '../batcher.ts'
-import type { NodeTransport } from '../transport.ts'
+import { Batcher, type Waiting } from '../batcher.ts'
 import { FRAME_BYTES_MAX, isFinal } from './frame-sender.ts'
 import { GroupRoutes } from './group-routes.ts'
 
 /** The longest wait for the reply to an earlier frame. */
 const HOLD_MS = 20
 
-type Held = Waiting & { readonly call: ProcedureCall; readonly signal: AbortSignal | undefined }
+type Held = Waiting & { readonly call: ProcedureCall }
 
-export class ProcedureFrames {
-  readonly #transport: NodeTransport
+export class ProcedureFrames extends Batcher<Held> {
   readonly #routes = new GroupRoutes()
-  /** The frames, until each of their calls is settled. */
-  readonly #frames = new Set<Promise<unknown>>()
-  #held: Held[] = []
   #heldBytes = 0
-  /** The latest frames, until they are answered. An earlier one is overdue, and no call waits for it. */
-  #latest: Promise<unknown> | null = null
-  #timer: Timer | null = null
-
-  constructor(transport: NodeTransport) {
-    this.#transport = transport
-  }
 
   /** If `signal` aborts before the call's frame has reached a node, the call is dropped. */
   add(call: ProcedureCall, signal: AbortSignal | undefined): Promise<unknown> {
     return new Promise((resolve, reject) => {
       if (call.argument.length > MEMBER_BYTES_MAX) this.flush()
-      const count = this.#held.push({ call, signal, resolve, reject })
+      const count = this.waiting.push({ call, signal, resolve, reject })
       this.#heldBytes += call.argument.length
       const isFull = count === FRAME_MEMBERS_MAX || this.#heldBytes >= FRAME_BYTES_MAX
       if (isFull || call.argument.length > MEMBER_BYTES_MAX) this.flush()
-      else if (count === 1) afterTick(this.#flushOrHold)
+      else if (count === 1) this.defer(this.flushOrHold)
     })
   }
 
-  /** Sends the waiting calls, in one frame for each Raft group. */
-  flush(): void {
-    if (this.#held.length === 0) return
-    const held = this.#held
-    this.#held = []
+  /** Sends one frame to each Raft group. */
+  protected send(held: readonly Held[]): void {
     this.#heldBytes = 0
-    this.#timer?.cancel()
-    this.#timer = null
     const parts = Map.groupBy(held, ({ call: { tenant } }) =>
       tenant === undefined ? -1 : this.#routes.routeOfTenant(tenant),
     )
-    const sent: Promise<unknown> = Promise.all(parts.values().map((part) => this.#send(part))).then(() => {
-      this.#frames.delete(sent)
-      if (this.#latest !== sent) return
-      this.#latest = null
-      // The callers of these frames continue first, so that their next calls join the waiting ones.
-      if (this.#held.length > 0) afterTick(this.#flushOrHold)
+    const sent: Promise<void> = Promise.all(parts.values().map((part) => this.#send(part))).then(() => {
+      this.inFlight.delete(sent)
+      this.onReply(held)
     })
-    this.#frames.add(sent)
-    this.#latest = sent
+    this.inFlight.set(sent)
   }
 
-  /** Sends the waiting calls. Resolves once no call can be sent again, or returns null if that is already so. */
-  drain(): Promise<unknown> | null {
-    this.flush()
-    return this.#frames.size === 0 ? null : Promise.all(this.#frames)
-  }
-
-  readonly #flushOrHold = (): void => {
-    if (this.#latest === null) this.flush()
-    else if (this.#held.length > 0)
-      this.#timer ??= this.#transport.env.clock.setTimer(HOLD_MS, () => this.flush())
+  protected holdMs(isUnanswered: boolean): number {
+    return isUnanswered ? HOLD_MS : 0
   }
 
   /** Resolves once every call is settled. Never rejects. */
@@ -91,7 +60,7 @@ export class ProcedureFrames {
     let unanswered = part
     try {
       const calls = part.map(({ call }) => call)
-      const { answers, routes } = await withSignal(this.#transport, drop).call('procedureCalls', calls)
+      const { answers, routes } = await withSignal(this.node, drop).call('procedureCalls', calls)
       if (routes !== undefined) this.#routes.learn({ routes, shardKeys: [] })
       for (const [at, answer] of answers.entries()) part[at]?.resolve(answer)
       unanswered = part.slice(answers.length)

@@ -122,16 +122,18 @@ class Scope {
 
   transactionOf(session: ProcedureSession): Transaction {
     const opened = new Map<string, unknown>()
-    const run: RunStatement = (statement) =>
-      andThen(session.run(statement), (result) => {
-        this.#latest = session
-        return result
-      })
+    const onResult = (result: unknown): unknown => {
+      this.#latest = session
+      return result
+    }
+    const run: RunStatement = (statement) => andThen(session.run(statement), onResult)
     const table = (given: Named): never => {
       const name = nameOf(given)
-      if (!opened.has(name))
-        opened.set(name, this.#tables.open(this.#handles.get(name) ?? name, run, promiseOf))
-      return opened.get(name) as never
+      const known = opened.get(name)
+      if (known !== undefined) return known as never
+      const bound = this.#tables.open(this.#handles.get(name) ?? name, run, promiseOf)
+      opened.set(name, bound)
+      return bound as never
     }
     const add = (queue: string, commands: readonly Argument[][]): void =>
       session.enqueue(queue, commands.map(encodeCommand))

@@ -24,12 +24,9 @@ export function createProcedures(transport: Pick<Transport, 'call'>): Procedures
     const leases: Lease[] = []
     const argument = encodeArgument(withPlainJobs(given, leases))
     const jobs = leases.map(({ queue, job }): LeasedJob => [queue, job.id, job.token])
-    const sent = droppable(transport, options).call('procedure', {
-      name,
-      argument,
-      tenant,
-      jobs: jobs.length === 0 ? undefined : jobs,
-    })
+    // An undefined property would be encoded and decoded on every step of the call's way.
+    const call = { name, argument, ...(tenant !== undefined && { tenant }), ...(jobs.length > 0 && { jobs }) }
+    const sent = droppable(transport, options).call('procedure', call)
     for (const [at, lease] of leases.entries()) lease.track(sent.then((answer) => hasCompleted(answer, at)))
     return resultOf(await sent)
   }
