@@ -139,7 +139,7 @@ class Committer {
     if (this.#tag !== null && this.request.tag === null) this.#call.queues.session.release(this.#tag)
   }
 
-  /** Every attempt resolves the tables and checks the grants again. Returns null if another attempt must follow. */
+  /** Until a shard has applied a part, every attempt resolves the tables and checks the grants again. Returns null if another must follow. */
   async attempt(isRetry: boolean): Promise<Attempted | null> {
     const call = this.#call
     const { members, decode } = this.request

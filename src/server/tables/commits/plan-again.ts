@@ -1,6 +1,6 @@
 /** Repeats the attempts of a write while its commit queue finds their plans outdated. */
 
-import { storageError } from '../../../base/errors/errors.ts'
+import { StorageError, storageError } from '../../../base/errors/errors.ts'
 import { sleep } from '../../../env/clock.ts'
 import { Rejection } from '../../../state/tables/executor/rejection.ts'
 import type { Call } from '../call/call.ts'
@@ -12,7 +12,8 @@ const PAUSE_MS_MAX = 100
 
 /**
  * `attempt` returns null if it has written nothing and must be planned again. It must read the catalog first if it `isRetry`.
- * An error becomes `outcomeUnknown` if an earlier attempt may have been applied, unless a shard has recorded it.
+ * An error becomes `outcomeUnknown` if an earlier attempt may have been applied, unless a shard has recorded it. `partlyWritten`
+ * admits that already, and may say that no retry can complete the write.
  */
 export async function planAgain<Result>(
   { clock, random }: Pick<Call, 'clock' | 'random'>,
@@ -30,7 +31,8 @@ export async function planAgain<Result>(
       if (result !== null) return result
     } catch (error) {
       if (isSchemaChange(error)) continue
-      throw sending.mayHaveApplied && !(error instanceof Rejection)
+      const isPartial = error instanceof StorageError && error.name === 'partlyWritten'
+      throw sending.mayHaveApplied && !(error instanceof Rejection || isPartial)
         ? storageError('outcomeUnknown', { cause: error })
         : error
     }

@@ -43,8 +43,8 @@ export class SplitWrite {
   #planned: PlannedStatement
   /** The effect in each shard that has applied its part. */
   readonly #effects = new Map<number, Effect & { readonly time: HybridTime }>()
-  /** False once the shards of a group could not share a frame. Each shard then gets its own. */
-  #isTogether = true
+  /** The shards that could not share a frame, because it was too large or one of them had moved. Each gets its own. */
+  readonly #alone = new Set<number>()
   #hasSeveralParts = false
   /** Set if generated keys decide the shard of each row. */
   #reservedKey: number | undefined
@@ -143,7 +143,7 @@ export class SplitWrite {
     const { router } = this.#planned.call
     const { shards } = tableLayoutOf(this.table)
     const groups = Map.groupBy(pending, (one) =>
-      this.#isTogether ? router.groupOf(shards[one] as string) : one,
+      this.#alone.has(one) ? shards[one] : router.groupOf(shards[one] as string),
     )
     const parts = await Promise.all(groups.values().map((numbers) => this.#prepare(numbers)))
     if (parts.length === 1 || this.hasBegun) return parts
@@ -183,7 +183,7 @@ export class SplitWrite {
     }
     // A single shard is split only from the shards of its parents and children.
     if (numbers.length === 1) throw storageError('crossGroup')
-    this.#isTogether = false
+    for (const number of numbers) this.#alone.add(number)
     return true
   }
 
