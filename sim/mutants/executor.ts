@@ -145,7 +145,7 @@ export const EXECUTOR_MUTANTS: readonly Mutant[] = [
     'executor-reads-stored-expired-row',
     'a lookup hides expired rows',
     VIEW_STORE,
-    '!isExpired(row, table, this.nowMs)',
+    '!isExpired(row, this.table, this.nowMs)',
     'true',
   ),
   bug(

@@ -100,10 +100,10 @@ function watchFrames({ mock }: TestContext): () => number {
   const { prototype } = ProcedureFrames
   // oxlint-disable-next-line typescript/unbound-method -- it is applied to the handle's instance
   const { add } = prototype
-  const flushes = mock.method(prototype, 'flush').mock
+  const sends = mock.method(prototype as unknown as { send(): void }, 'send').mock
   const frames: number[] = []
   mock.method(prototype, 'add', function (this: ProcedureFrames, ...args: Parameters<typeof add>) {
-    frames.push(flushes.callCount())
+    frames.push(sends.callCount())
     return add.apply(this, args)
   })
   return () => new Set(frames.splice(0)).size
