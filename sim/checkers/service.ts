@@ -63,9 +63,14 @@ async function serveBy(
   const name = `${occasion}-${node.host}`
   const timeoutMs = TIMEOUT_MS + QUEUED_SYNCS_MAX * Math.max(0, ...keys.syncLatencyMs)
   const clock = createSimClock(cluster.scheduler)
-  const client = new RedisClient(cluster.network.attach(name, clock))
+  const network = cluster.network.attach(name, clock)
   const pause = (): Promise<void> => new Promise((resolve) => clock.setTimer(RETRY_MS, resolve))
-  for (const [group, history] of keys.histories.entries()) {
+  const serveGroup = async (history: KeyHistory, group: number): Promise<void> => {
+    const client = new RedisClient(network)
+    const call: RedisClient['call'] = (...words) => {
+      const timer = clock.setTimer(timeoutMs, () => client.close())
+      return client.call(...words).finally(() => timer.cancel())
+    }
     const numbers = Array.from({ length: KEYS_PER_GROUP }, (_, key) => key)
     const names = numbers.map((key) => keys.keyName(group, key))
     while (!isEnough()) {
@@ -73,17 +78,18 @@ async function serveBy(
         await pause()
         continue
       }
-      const timer = clock.setTimer(timeoutMs, () => client.close())
-      const written = await client.call('SET', `${occasion}:${node.host}:${group}`, 'x')
-      const invocation = history.invoke(name, { kind: 'get', keys: numbers })
-      const reply = await client.call('MGET', ...names)
-      timer.cancel()
+      const written = await call('SET', `${occasion}:${node.host}:${group}`, 'x')
+      const invocation = history.invoke(`${name}-${group}`, { kind: 'get', keys: numbers })
+      const reply = await call('MGET', ...names)
       if (reply.kind === 'array') {
         invocation.answered(answerOf(reply))
         if (written.kind === 'status') break
       } else invocation.refused()
       await pause()
     }
+    client.close()
   }
-  client.close()
+  // The workloads can keep a group with a slow engine and no cache so busy that each request takes over a second. The groups of keys
+  // are therefore checked together, so that their latencies do not add up.
+  await Promise.all(keys.histories.map(serveGroup))
 }
